@@ -1,4 +1,5 @@
-//! Faults without workloads on a user's running Compose cluster: `docker compose run --rm chaos --faults-only`.
+//! Faults without workloads on a user's running Compose cluster:
+//! `docker compose run --rm chaos --faults-only`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,14 +19,15 @@ use crate::schedule;
 pub const NEMESES: [&str; 5] = ["kill", "pause", "restart", "rolling", "unplug"];
 /// How often new faults are printed: at once, to a reader.
 const PRINT_EVERY: Duration = Duration::from_millis(100);
-/// How often Docker is asked what the user has done to the masters: soon enough for a person, and little work for Docker.
+/// How often Docker is asked what the user has done to the masters: soon enough for a person, and
+/// little work for Docker.
 const INSPECT_EVERY: Duration = Duration::from_secs(1);
 
 /// Injects faults for so long, and waits until all masters serve again.
 ///
 /// # Errors
-/// When a fault is not allowed or cannot be injected, a master does not serve before or after the faults,
-/// or the user interferes with one.
+/// When a fault is not allowed or cannot be injected, a master does not serve before or after the
+/// faults, or the user interferes with one.
 pub async fn run(seed: u64, length: Duration, nemeses: &[&'static Nemesis]) -> Result<()> {
     for Nemesis { name, .. } in nemeses {
         ensure!(
@@ -54,7 +56,8 @@ pub async fn run(seed: u64, length: Duration, nemeses: &[&'static Nemesis]) -> R
         ..Round::without_checks(Cluster::start(options).await?, seed, stop)
     };
 
-    // One fault at a time: a container that starts while it is disconnected may lose its settings in the network.
+    // One fault at a time: a container that starts while it is disconnected may lose its settings
+    // in the network.
     let steps = schedule::draw_sequence(&mut round.random("faults"), length, masters, nemeses);
     let timer = async {
         round.pause(length).await;
@@ -79,7 +82,8 @@ pub async fn run(seed: u64, length: Duration, nemeses: &[&'static Nemesis]) -> R
     Ok(())
 }
 
-/// Fails when the user interferes with a master. `docker compose stop` does not stop this container.
+/// Fails when the user interferes with a master. `docker compose stop` does not stop this
+/// container.
 async fn watch_masters(project: &Project) -> Result<()> {
     loop {
         (0..project.masters()).try_for_each(|index| project.check_untouched(index))?;
@@ -87,7 +91,8 @@ async fn watch_masters(project: &Project) -> Result<()> {
     }
 }
 
-/// Prints each fault with the time of its beginning, to be compared with the log of the user's program. Never returns.
+/// Prints each fault with the time of its beginning, to be compared with the log of the user's
+/// program. Never returns.
 async fn print_faults(round: &Round) {
     let begun = Timestamp::now() - round.recorder.now();
     let mut printed = 0;

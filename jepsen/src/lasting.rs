@@ -1,8 +1,9 @@
-//! Rounds under lasting conditions: slow links, slow disks and large values that never heal, and the progress that a cluster must
-//! make under them.
+//! Rounds under lasting conditions: slow links, slow disks and large values that never heal, and
+//! the progress that a cluster must make under them.
 //!
-//! The cluster forms, and takes writes without an election. Then its links have short gaps, and its leader is cut off from the other
-//! masters. They must replace it, its watches must end, and a lease must expire on time through all of this.
+//! The cluster forms, and takes writes without an election. Then its links have short gaps, and its
+//! leader is cut off from the other masters. They must replace it, its watches must end, and a
+//! lease must expire on time through all of this.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -63,8 +64,8 @@ impl Conditions {
         let sync = Duration::from_millis(pick(&[1, 3, 15, 45, 150, 500]).into());
         let mbit_per_s = pick(&[10, 100, 1_000]);
         let lost_permille = pick(&[0, 0, 5, 20]);
-        // The values are what TCP carries in about a second, with its average window in slow start or under loss. More would
-        // exceed the time limit of a request, in etcd too.
+        // The values are what TCP carries in about a second, with its average window in slow start
+        // or under loss. More would exceed the time limit of a request, in etcd too.
         let window_bytes: u32 = if lost_permille == 0 { 300_000 } else { 60_000 };
         let burst_bytes =
             window_bytes.saturating_mul(1_000_000 / round_trip_us).min(mbit_per_s * 125_000);
@@ -90,13 +91,15 @@ impl Conditions {
         self.round_trip + self.sync + if self.lost_permille > 0 { GAP } else { Duration::ZERO }
     }
 
-    /// The limit for an election and a write: etcd's longest election timeout, and the rounds of both with one split vote.
+    /// The limit for an election and a write: etcd's longest election timeout, and the rounds of
+    /// both with one split vote.
     fn election_limit(self) -> Duration {
         Duration::from_secs(2) + 10 * self.commit_time()
     }
 }
 
-/// Runs rounds with consecutive seeds for each cluster size, prints their results, and returns the number of anomalies.
+/// Runs rounds with consecutive seeds for each cluster size, prints their results, and returns the
+/// number of anomalies.
 ///
 /// # Errors
 /// When the network cannot be set up.

@@ -1,4 +1,5 @@
-//! The command line of the black-box test: `./x chaos`, and the service `chaos` of `docker-compose.yml`.
+//! The command line of the black-box test: `./x chaos`, and the service `chaos` of
+//! `docker-compose.yml`.
 
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
@@ -24,11 +25,14 @@ use jepsen::workloads::workload::Workload;
 use jepsen::{faults_only, lasting, nemeses, planted, program, report, schedule, workloads};
 use rustix::process::{Gid, Uid};
 
-/// A full run adds one round under lasting conditions, which takes about a minute, for each ten minutes of faults.
+/// A full run adds one round under lasting conditions, which takes about a minute, for each ten
+/// minutes of faults.
 const SECONDS_PER_LASTING_ROUND: u64 = 600;
-/// A full run adds rounds without writes, of this share of its length. Steady writes hide a master that needs one to recover.
+/// A full run adds rounds without writes, of this share of its length. Steady writes hide a master
+/// that needs one to recover.
 const QUIET_SHARE: f64 = 0.2;
-/// The longest round. The store grows all the time: after ten minutes a snapshot takes so long that the small log has moved on.
+/// The longest round. The store grows all the time: after ten minutes a snapshot takes so long that
+/// the small log has moved on.
 const ROUND_SECONDS_MAX: u64 = 300;
 /// A week. With `--faults-only` the whole schedule is drawn at the start, and must fit into memory.
 const MINUTES_MAX: f64 = 10_080.0;
@@ -37,7 +41,8 @@ const MINUTES_MAX: f64 = 10_080.0;
 #[derive(Clone, Parser)]
 #[command(name = "chaos")]
 struct Arguments {
-    /// How long faults go on, all rounds together. A round has at most five minutes, and a cluster of its own.
+    /// How long faults go on, all rounds together. A round has at most five minutes, and a cluster
+    /// of its own.
     #[arg(long, default_value_t = 1.0, value_parser = parse_minutes)]
     minutes: f64,
     /// 3 or 5; without it, half of the time each.
@@ -58,14 +63,15 @@ struct Arguments {
     /// Runs all masters on loopback, also where each could have a network namespace of its own.
     #[arg(long)]
     loopback: bool,
-    /// Runs the compose cluster, with the faults that containers allow: docker-compose.yml under this machine's docker
-    /// engine, or one that is started for it.
+    /// Runs the compose cluster, with the faults that containers allow: docker-compose.yml under
+    /// this machine's docker engine, or one that is started for it.
     #[arg(long, conflicts_with_all = ["loopback", "latency", "planted"])]
     compose: bool,
     /// Runs as the service `chaos` of docker-compose.yml, whose entry point has this flag.
     #[arg(long, hide = true, conflicts_with_all = ["compose", "planted", "lasting", "keep", "command"])]
     in_docker: bool,
-    /// With `docker compose run --rm chaos`: injects faults into the project's running cluster, without workloads or a report.
+    /// With `docker compose run --rm chaos`: injects faults into the project's running cluster,
+    /// without workloads or a report.
     #[arg(long, requires = "in_docker", conflicts_with_all = ["masters", "workload", "latency", "loopback", "sample", "out"])]
     faults_only: bool,
     /// The first of forty ports on loopback.
@@ -78,20 +84,24 @@ struct Arguments {
         default_value_if("in_docker", "true", "chaos-reports")
     )]
     out: PathBuf,
-    /// Shows that planted bugs are found: all, or the one that is named. TRIREME_BIN must name a binary that has them.
+    /// Shows that planted bugs are found: all, or the one that is named. TRIREME_BIN must name a
+    /// binary that has them.
     #[arg(long, value_name = "BUG", num_args = 0..=1, default_missing_value = "all")]
     planted: Option<String>,
-    /// Only the workloads, nemeses and planted bugs of CI. Judges safety, outcomes and that each majority serves, but no durations.
+    /// Only the workloads, nemeses and planted bugs of CI. Judges safety, outcomes and that each
+    /// majority serves, but no durations.
     #[arg(long, conflicts_with = "workload")]
     sample: bool,
-    /// Runs only this many rounds under lasting conditions for each cluster size, with consecutive seeds.
+    /// Runs only this many rounds under lasting conditions for each cluster size, with consecutive
+    /// seeds.
     #[arg(long, value_name = "ROUNDS", conflicts_with_all = ["loopback", "compose", "latency", "planted", "sample", "workload", "nemesis"])]
     lasting: Option<u64>,
     /// Keeps the cluster's folder with its logs and data.
     #[arg(long)]
     keep: bool,
-    /// Runs this command in place of the workloads, under failovers until it ends, and exits with its status. It gets KUBECONFIG,
-    /// TRIREME_MASTERS and etcdctl's variables. The cluster has three masters by default.
+    /// Runs this command in place of the workloads, under failovers until it ends, and exits with
+    /// its status. It gets KUBECONFIG, TRIREME_MASTERS and etcdctl's variables. The cluster has
+    /// three masters by default.
     #[arg(last = true, conflicts_with_all = ["minutes", "workload", "planted", "sample", "lasting", "out"])]
     command: Vec<OsString>,
     /// Whether these rounds only add to a run that has had its faults.
@@ -138,7 +148,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Waits for SIGINT or SIGTERM, and in Docker for SIGHUP or SIGQUIT. Elsewhere a handler would undo `nohup`.
+/// Waits for SIGINT or SIGTERM, and in Docker for SIGHUP or SIGQUIT. Elsewhere a handler would undo
+/// `nohup`.
 async fn interrupted(in_docker: bool) -> anyhow::Error {
     use tokio::signal::unix::{SignalKind, signal};
     let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate()];
@@ -152,7 +163,8 @@ async fn interrupted(in_docker: bool) -> anyhow::Error {
     anyhow::anyhow!("interrupted")
 }
 
-/// The compose cluster when it is requested; else network namespaces where they are possible, else loopback.
+/// The compose cluster when it is requested; else network namespaces where they are possible, else
+/// loopback.
 fn site(
     masters: usize,
     seed: u64,
@@ -431,7 +443,8 @@ fn chosen<T: Copy>(names: &[String], all: &[T], find: fn(&str) -> Option<T>) -> 
     }
 }
 
-/// In Docker, writes files as the owner of the project's directory, who could not delete those of root.
+/// In Docker, writes files as the owner of the project's directory, who could not delete those of
+/// root.
 fn as_user(arguments: &Arguments, write: impl FnOnce() -> Result<()> + Send) -> Result<()> {
     if !arguments.in_docker {
         return write();

@@ -1,4 +1,5 @@
-//! Faults for a user's own program: `./x chaos -- COMMAND`. The program judges the run, by its exit status.
+//! Faults for a user's own program: `./x chaos -- COMMAND`. The program judges the run, by its exit
+//! status.
 
 use std::ffi::OsString;
 use std::net::{SocketAddr, TcpListener};
@@ -27,7 +28,8 @@ const SCHEDULE: Duration = Duration::from_secs(24 * 3600);
 /// Simulated nodes, as many as `trireme dev` has.
 const NODES: usize = 2;
 
-/// Runs a command while faults go on, prints their timeline, and returns the command's status as a shell would.
+/// Runs a command while faults go on, prints their timeline, and returns the command's status as a
+/// shell would.
 ///
 /// # Errors
 /// When the cluster or the command cannot be started, or a fault cannot be injected.
@@ -96,7 +98,8 @@ pub async fn run(
     Ok(u8::try_from(status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1))?)
 }
 
-/// Waits until the kubeconfig's server answers. Compose has a front door; elsewhere this starts one.
+/// Waits until the kubeconfig's server answers. Compose has a front door; elsewhere this starts
+/// one.
 async fn open_front_door(cluster: &Cluster, admin: &Path) -> Result<Option<Child>> {
     let path = admin.join("kubeconfig");
     let mut kubeconfig: Value = serde_json::from_slice(&std::fs::read(&path)?)?;

@@ -24,7 +24,8 @@ use crate::{checkers, cluster, progress, schedule, status_poller, supervisor};
 const CALM_AFTER: Duration = Duration::from_secs(2);
 /// How long a master may take to serve again after all faults have ended.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
-/// How long clients may take to end: longer than any of their calls. Otherwise the test itself is broken.
+/// How long clients may take to end: longer than any of their calls. Otherwise the test itself is
+/// broken.
 const ENDING_LIMIT: Duration = Duration::from_secs(60);
 /// The resources that are compared between masters.
 const RESOURCES: &[&str] = &[
@@ -60,7 +61,8 @@ pub struct RoundPlan {
     pub environment: Vec<(String, String)>,
     /// Keeps the cluster's folder.
     pub keep: bool,
-    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this machine.
+    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this
+    /// machine.
     pub ignores_speed: bool,
     /// Prints the progress.
     pub prints_progress: bool,
@@ -68,8 +70,9 @@ pub struct RoundPlan {
 
 /// Runs a round.
 ///
-/// # Errors When the test itself fails: the cluster never starts, a fault cannot be injected. What is wrong with the
-/// cluster under faults is an anomaly, not an error.
+/// # Errors
+/// When the test itself fails: the cluster never starts, a fault cannot be injected. What is wrong
+/// with the cluster under faults is an anomaly, not an error.
 pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
     let cluster = Cluster::start(Options {
         masters: plan.masters,
@@ -234,7 +237,8 @@ async fn finish_workloads(round: &Arc<Round>, plan: &RoundPlan) -> Result<()> {
 async fn list_replicas(round: &Round) -> Result<Vec<Replica>> {
     let mut replicas = Vec::new();
     for resource in RESOURCES {
-        // A linearizable read returns the revision; the other masters wait until they have reached it.
+        // A linearizable read returns the revision; the other masters wait until they have reached
+        // it.
         let list = round
             .cluster
             .client_within(0, SERVING_LIMIT)

@@ -18,8 +18,9 @@ const CALM_BEFORE_MS: u64 = 1500;
 const BETWEEN_MS: (u64, u64) = (1000, 4500);
 /// How long a layer waits for the masters of its last fault to serve again before the next one.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
-/// How long after its last scheduled fault a layer may still begin one. Recoveries delay the faults, the more the larger the store has
-/// grown. This lets a short round have all of its faults on a slow machine.
+/// How long after its last scheduled fault a layer may still begin one. Recoveries delay the
+/// faults, the more the larger the store has grown. This lets a short round have all of its faults
+/// on a slow machine.
 const OVERTIME: Duration = Duration::from_secs(120);
 
 /// The error of a run that would pass without having tested anything.
@@ -37,7 +38,8 @@ pub struct Step {
     pub fault: Box<dyn Fault>,
 }
 
-/// Draws the faults of each layer for a round of this length. Every nemesis has its turn before any has its second.
+/// Draws the faults of each layer for a round of this length. Every nemesis has its turn before any
+/// has its second.
 pub fn draw(
     seed: u64,
     length: Duration,
@@ -85,7 +87,8 @@ pub fn draw_sequence(
     steps
 }
 
-/// Injects the faults of one layer, each at its time, or as soon as the cluster has recovered from the one before.
+/// Injects the faults of one layer, each at its time, or as soon as the cluster has recovered from
+/// the one before.
 ///
 /// # Errors
 /// When a fault cannot be injected or ended: that is a failure of the test, not of the cluster.

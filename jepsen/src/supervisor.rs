@@ -1,4 +1,5 @@
-//! Restarts masters that exit by themselves, as any process supervisor does, and records their exits.
+//! Restarts masters that exit by themselves, as any process supervisor does, and records their
+//! exits.
 
 use std::time::Duration;
 

@@ -1,5 +1,6 @@
-//! Compares the checker of linearizability with that of todc-utils: on a thousand generated histories, good and bad,
-//! and on etcd's published ones (from Jepsen's runs of 2014, which todc-utils ships as test data).
+//! Compares the checker of linearizability with that of todc-utils: on a thousand generated
+//! histories, good and bad, and on etcd's published ones (from Jepsen's runs of 2014, which
+//! todc-utils ships as test data).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -64,7 +65,8 @@ fn ours<M: Model>(calls: &[Interval<M::Action>]) -> bool {
     }
 }
 
-/// Generates a linearizable history of one object: each call takes effect at a moment within its interval.
+/// Generates a linearizable history of one object: each call takes effect at a moment within its
+/// interval.
 fn generate(random: &mut StdRng) -> Vec<Interval<Action>> {
     let mut state = ObjectModel::initial();
     let mut calls = Vec::new();

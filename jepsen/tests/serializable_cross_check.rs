@@ -1,4 +1,5 @@
-//! Compares the checker of serializability with a search through all orders, on small histories, good and bad.
+//! Compares the checker of serializability with a search through all orders, on small histories,
+//! good and bad.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,7 +32,8 @@ fn act(lists: &mut Lists, steps: &[Value]) -> Vec<Value> {
     done
 }
 
-/// Generates a few transactions, each of which takes effect at a moment within its interval, and a last read of all lists.
+/// Generates a few transactions, each of which takes effect at a moment within its interval, and a
+/// last read of all lists.
 fn generate(random: &mut StdRng) -> Vec<Op> {
     let mut lists = Lists::new();
     let mut ops = Vec::new();
@@ -106,7 +108,8 @@ fn corrupt(ops: &mut [Op], random: &mut StdRng) {
     }
 }
 
-/// Whether there is an order, true to real time, of all transactions that happened and some that may have.
+/// Whether there is an order, true to real time, of all transactions that happened and some that
+/// may have.
 fn some_order(ops: &[&Op], lists: &Lists, placed: &BTreeSet<usize>) -> bool {
     if ops.iter().enumerate().all(|(number, op)| placed.contains(&number) || op.result().is_none())
     {

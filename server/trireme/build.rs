@@ -1,4 +1,5 @@
-//! How the binary is linked, and its commit where cargo knows that. `./x release` passes the commit itself.
+//! How the binary is linked, and its commit where cargo knows that. `./x release` passes the commit
+//! itself.
 
 use std::env;
 use std::path::Path;
@@ -9,8 +10,8 @@ const GLIBC_WITH_RELR: (u32, u32) = (2, 36);
 
 fn main() {
     println!("cargo::rerun-if-changed=build.rs");
-    // A position-independent binary of this size has 60,000 relative relocations. Packed they are 16 KB that every process
-    // reads at its start, in place of 1.4 MB.
+    // A position-independent binary of this size has 60,000 relative relocations. Packed they are
+    // 16 KB that every process reads at its start, in place of 1.4 MB.
     if glibc().is_some_and(|version| version >= GLIBC_WITH_RELR) {
         println!("cargo::rustc-link-arg-bins=-Wl,-z,pack-relative-relocs");
     }
@@ -19,7 +20,8 @@ fn main() {
     }
 }
 
-/// The commit of `cargo install --git`. Cargo keeps a directory for each commit, so this cannot become outdated.
+/// The commit of `cargo install --git`. Cargo keeps a directory for each commit, so this cannot
+/// become outdated.
 fn commit_of_cargo_checkout() -> Option<String> {
     let root = Path::new(&env::var_os("CARGO_MANIFEST_DIR")?).ancestors().nth(2)?.to_owned();
     let is_cargos =

@@ -1,4 +1,5 @@
-//! Administrative access to devices (KEP-5018): only claims in a namespace with a label may ask for it.
+//! Administrative access to devices (KEP-5018): only claims in a namespace with a label may ask for
+//! it.
 
 use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;
@@ -33,7 +34,8 @@ fn first_request(spec: &ResourceClaimSpec) -> Option<usize> {
         .position(|request| request.exactly().admin_access() == Some(true))
 }
 
-/// Checks a ResourceClaim or a ResourceClaimTemplate. It is a part of their validation, and no plugin.
+/// Checks a ResourceClaim or a ResourceClaimTemplate. It is a part of their validation, and no
+/// plugin.
 pub fn validate_admin_access(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     for (path, first) in LISTS {
         if let (Some(index), None) = (first(object), first(review.old))

@@ -32,7 +32,8 @@ impl Default for Chain {
 }
 
 impl Chain {
-    /// The default plugins with those of `--enable-admission-plugins`, and without those of `--disable-admission-plugins`.
+    /// The default plugins with those of `--enable-admission-plugins`, and without those of
+    /// `--disable-admission-plugins`.
     pub fn new(enabled: &[String], disabled: &[String]) -> Result<Self, ChainError> {
         if let Some(name) = enabled
             .iter()

@@ -1,8 +1,9 @@
-//! The built-in admission plugins of kube-apiserver, as functions of a request and the state of the cluster.
+//! The built-in admission plugins of kube-apiserver, as functions of a request and the state of the
+//! cluster.
 //!
-//! A [`Chain`] runs the enabled plugins over a [`Review`]: their mutating half before the object is validated, their validating
-//! half after. Whatever waits is left to `api/rest`: the [`Permission`]s that plugins demand, webhooks, policies, and the write
-//! that charges a [`quota`].
+//! A [`Chain`] runs the enabled plugins over a [`Review`]: their mutating half before the object is
+//! validated, their validating half after. Whatever waits is left to `api/rest`: the
+//! [`Permission`]s that plugins demand, webhooks, policies, and the write that charges a [`quota`].
 
 mod admin_access;
 mod chain;

@@ -34,7 +34,8 @@ pub(crate) fn projections<T: View>(
     sources.filter_map(move |source| source.get(type_).present())
 }
 
-/// The objects that the environment of containers comes from, named by sources of one key and by sources of all keys.
+/// The objects that the environment of containers comes from, named by sources of one key and by
+/// sources of all keys.
 fn environment_sources(
     pod: &Pod,
     of_one_key: fn(&EnvVarSource) -> Option<&str>,

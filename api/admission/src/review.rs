@@ -6,7 +6,8 @@ use api_types::View;
 
 use crate::settings::PluginSettings;
 
-/// An admission plugin. It sees its own changes again after a webhook, or on a newer state, and must recognise them.
+/// An admission plugin. It sees its own changes again after a webhook, or on a newer state, and
+/// must recognise them.
 #[derive(Debug)]
 pub(crate) struct Plugin {
     /// Its name in kube-apiserver's flags.
@@ -63,7 +64,8 @@ pub enum Operation {
 pub trait Cluster {
     /// One object.
     fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value>;
-    /// The first `max` objects of a namespace, by name. They are decoded one at a time: all of them may not fit into memory.
+    /// The first `max` objects of a namespace, by name. They are decoded one at a time: all of them
+    /// may not fit into memory.
     fn list(
         &self,
         kind: &Kind,

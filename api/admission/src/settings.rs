@@ -1,4 +1,5 @@
-//! The settings of plugins, as the admission configuration file has them. Faults begin with the path of their field.
+//! The settings of plugins, as the admission configuration file has them. Faults begin with the
+//! path of their field.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
 //! The bound on cached values, with random replacement.
 //!
-//! Lists read all objects in the same order, so with LRU a resource slightly larger than the cache would never hit.
+//! Lists read all objects in the same order, so with LRU a resource slightly larger than the cache
+//! would never hit.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,7 +20,8 @@ pub static CACHE: Cache = Cache::new(DEFAULT_CAPACITY_BYTES);
 
 /// Keeps values alive, up to a number of bytes.
 ///
-/// A value may own slots, which call the cache when they are dropped. So no value is dropped under the lock.
+/// A value may own slots, which call the cache when they are dropped. So no value is dropped under
+/// the lock.
 pub struct Cache(Mutex<Ring>);
 
 struct Ring {
@@ -47,7 +49,8 @@ impl Cache {
         Self(Mutex::new(ring))
     }
 
-    /// Sets the capacity, and evicts what no longer fits. With 0, a value lives only while a reader holds it.
+    /// Sets the capacity, and evicts what no longer fits. With 0, a value lives only while a reader
+    /// holds it.
     pub fn set_capacity(&self, bytes: usize) {
         let mut ring = self.lock();
         ring.capacity_bytes = bytes;
@@ -60,7 +63,8 @@ impl Cache {
         self.lock().used_bytes
     }
 
-    /// Keeps a value, unless it is larger than the capacity. Returns its position for [`Cache::remove`].
+    /// Keeps a value, unless it is larger than the capacity. Returns its position for
+    /// [`Cache::remove`].
     pub(crate) fn insert(&self, value: Arc<dyn Send + Sync>, bytes: usize) -> u64 {
         let item = Item { _value: value, bytes: bytes.saturating_add(OVERHEAD_BYTES) };
         let mut ring = self.lock();

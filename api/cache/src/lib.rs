@@ -1,7 +1,9 @@
-//! The cache of derived data: decoded objects, protobuf messages, converted versions, compiled schemas and OpenAPI documents.
+//! The cache of derived data: decoded objects, protobuf messages, converted versions, compiled
+//! schemas and OpenAPI documents.
 //!
-//! A value is found through a [`Slot`] beside its source, and the process's one [`Cache`] keeps it alive while there is room.
-//! `docs/decisions/storage/derived-data.md` has the reasons. [`SmallMap`] and [`StringList`] keep small what is never evicted.
+//! A value is found through a [`Slot`] beside its source, and the process's one [`Cache`] keeps it
+//! alive while there is room. `docs/decisions/storage/derived-data.md` has the reasons.
+//! [`SmallMap`] and [`StringList`] keep small what is never evicted.
 //!
 //! Pure. Invariants:
 //! - The cache never keeps more bytes than its capacity.

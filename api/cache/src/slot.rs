@@ -28,7 +28,8 @@ impl<T: Send + Sync + 'static> Slot<T> {
         self.lock().as_ref()?.value.upgrade()
     }
 
-    /// The value. On a miss, `compute` returns it with its size in bytes, and concurrent callers block until then.
+    /// The value. On a miss, `compute` returns it with its size in bytes, and concurrent callers
+    /// block until then.
     pub fn get_or_insert_with(&self, compute: impl FnOnce() -> (T, usize)) -> Arc<T> {
         let mut cached = self.lock();
         if let Some(value) = cached.as_ref().and_then(|cached| cached.value.upgrade()) {

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-/// A map that keeps a single entry inline. A `BTreeMap` allocates room for eleven with its first one.
+/// A map that keeps a single entry inline. A `BTreeMap` allocates room for eleven with its first
+/// one.
 #[derive(Debug)]
 pub struct SmallMap<K, V>(Entries<K, V>);
 

@@ -1,8 +1,9 @@
 //! Alphabet reduction for regular expressions with Unicode classes.
 //!
-//! Go matches characters, so `\p{L}{1,256}` is 256 instructions there. The crate regex matches bytes, and takes some 50 KB for
-//! each of them. But an expression tells few kinds of characters apart. With one character that stands for each kind, in the
-//! expression and in the text, its classes are small. That character has the same length in UTF-8, so offsets stay valid.
+//! Go matches characters, so `\p{L}{1,256}` is 256 instructions there. The crate regex matches
+//! bytes, and takes some 50 KB for each of them. But an expression tells few kinds of characters
+//! apart. With one character that stands for each kind, in the expression and in the text, its
+//! classes are small. That character has the same length in UTF-8, so offsets stay valid.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +15,8 @@ const LENGTH_STARTS: [char; 3] = ['\u{80}', '\u{800}', '\u{10000}'];
 /// Different classes in one expression: each has a bit in the kind of a character.
 const CLASSES_MAX: usize = u128::BITS as usize;
 
-/// Where each run of characters of one kind starts, and the character that stands for them. ASCII stands for itself.
+/// Where each run of characters of one kind starts, and the character that stands for them. ASCII
+/// stands for itself.
 #[derive(Debug)]
 pub(crate) struct Alphabet(Vec<(char, char)>);
 
@@ -26,7 +28,8 @@ struct Parts<'a> {
 }
 
 impl Alphabet {
-    /// The alphabet of an expression, and the expression over it. `None` when it has too many classes.
+    /// The alphabet of an expression, and the expression over it. `None` when it has too many
+    /// classes.
     pub(crate) fn reduce(expression: &Hir) -> Option<(Self, Hir)> {
         let mut parts = Parts::default();
         parts.collect(expression)?;

@@ -86,7 +86,8 @@ fn env() -> Env {
     Env::of_device(Type::object("kubernetes.DRADevice", fields))
 }
 
-/// Groups entries by the domain of their names, which is the driver's unless they have one. An unknown domain is empty.
+/// Groups entries by the domain of their names, which is the driver's unless they have one. An
+/// unknown domain is empty.
 fn by_domain<'a>(
     driver: &str,
     entries: &'a Value,

@@ -6,7 +6,8 @@ use crate::meter::{Budget, LIST_COST, MAP_COST, Meter};
 use crate::plan::{Access, Comprehension, Fold, Plan};
 use crate::value::{ITEM_BYTES, Map, Val};
 
-/// The depth of recursion. The parser bounds that of one expression, but composed variables use one another.
+/// The depth of recursion. The parser bounds that of one expression, but composed variables use one
+/// another.
 const RECURSION_MAX: usize = 500;
 /// The depth of a value that expressions build. Comparing and dropping it recurse.
 const VALUE_DEPTH_MAX: usize = 100;
@@ -252,7 +253,8 @@ fn look_up<'a>(container: &Val<'a>, key: &Val<'a>) -> Option<Val<'a>> {
     }
 }
 
-/// `||` or `&&`. A term that decides absorbs the errors of all others, but no limit that was reached.
+/// `||` or `&&`. A term that decides absorbs the errors of all others, but no limit that was
+/// reached.
 fn decide<'a>(decisive: bool, terms: impl Iterator<Item = Result<Val<'a>>>) -> Result<Val<'a>> {
     let mut undecided = Ok(Val::Bool(!decisive));
     for term in terms {

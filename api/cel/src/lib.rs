@@ -1,9 +1,12 @@
-//! The Common Expression Language as Kubernetes has it: its libraries, type checking, and cost limits.
+//! The Common Expression Language as Kubernetes has it: its libraries, type checking, and cost
+//! limits.
 //!
-//! An [`Env`] declares variables and compiles source into a [`Program`]: `syntax` parses, `check` types the tree and estimates
-//! its cost. `eval` runs it over [`Val`]s, which borrow the JSON of objects. Every function is one row in `library`.
+//! An [`Env`] declares variables and compiles source into a [`Program`]: `syntax` parses, `check`
+//! types the tree and estimates its cost. `eval` runs it over [`Val`]s, which borrow the JSON of
+//! objects. Every function is one row in `library`.
 //!
-//! Expressions come from users. Their length and depth are limited, and so are the time and the memory of a run (`meter`).
+//! Expressions come from users. Their length and depth are limited, and so are the time and the
+//! memory of a run (`meter`).
 
 mod alphabet;
 mod check;

@@ -1,7 +1,8 @@
 //! Limits of a run.
 //!
-//! *Cost* is Kubernetes' measure, and users know its limits. It bounds neither time nor memory: comparing two large objects
-//! costs 1. So *steps* and allocated bytes are counted too, with limits that only abuse reaches.
+//! *Cost* is Kubernetes' measure, and users know its limits. It bounds neither time nor memory:
+//! comparing two large objects costs 1. So *steps* and allocated bytes are counted too, with limits
+//! that only abuse reaches.
 
 use crate::error::{EvalError, Result};
 

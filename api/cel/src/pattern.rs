@@ -1,6 +1,7 @@
 //! Regular expressions in Go's dialect (RE2), translated into that of the crate regex.
 //!
-//! In Go `\d`, `\s`, `\w` and `\b` are ASCII, classes neither nest nor have operators, and a brace that repeats nothing is a brace.
+//! In Go `\d`, `\s`, `\w` and `\b` are ASCII, classes neither nest nor have operators, and a brace
+//! that repeats nothing is a brace.
 
 use std::borrow::Cow;
 
@@ -135,7 +136,8 @@ fn has_foreign_escape(text: &str, length: usize) -> bool {
     false
 }
 
-/// Whether an escape or a class names a Unicode property that is neither a general category nor a script.
+/// Whether an escape or a class names a Unicode property that is neither a general category nor a
+/// script.
 fn has_foreign_class(mut rest: &str) -> bool {
     while let Some((_, after)) = rest.split_once('\\') {
         rest = after;
@@ -155,7 +157,8 @@ fn has_foreign_class(mut rest: &str) -> bool {
     false
 }
 
-/// An expression with Unicode classes, over its own alphabet. `None` for any other, and for one that does not parse.
+/// An expression with Unicode classes, over its own alphabet. `None` for any other, and for one
+/// that does not parse.
 fn reduce(source: &str) -> Option<(Alphabet, String)> {
     if !source.contains(r"\p") && !source.contains(r"\P") {
         return None;

@@ -14,14 +14,14 @@ const CHARACTER_BYTES_MAX: u64 = 4;
 const NAME_LENGTH_MAX: u64 = 253;
 
 impl Type {
-    /// The type of a structural schema's values, with `dyn` for those that have none. A resource also has `apiVersion`, `kind`, and
-    /// the names in `metadata`.
+    /// The type of a structural schema's values, with `dyn` for those that have none. A resource
+    /// also has `apiVersion`, `kind`, and the names in `metadata`.
     pub fn from_schema(schema: &Value, is_resource: bool) -> Self {
         declare(schema, is_resource, false).map_or(Self::Dyn, |(ty, _)| ty)
     }
 
-    /// The type that new rules see, and the bytes of its shortest value as JSON. What has no type is left out, with the lists and
-    /// maps around it.
+    /// The type that new rules see, and the bytes of its shortest value as JSON. What has no type
+    /// is left out, with the lists and maps around it.
     pub fn from_schema_strictly(schema: &Value, is_resource: bool) -> Option<(Self, u64)> {
         declare(schema, is_resource, true)
     }

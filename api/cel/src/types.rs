@@ -29,7 +29,8 @@ pub enum Type {
     Duration,
     /// `google.protobuf.Timestamp`.
     Timestamp,
-    /// A list. With keys, its order does not count: these fields tell its items apart, or in a set the items themselves.
+    /// A list. With keys, its order does not count: these fields tell its items apart, or in a set
+    /// the items themselves.
     List(Arc<Self>, Option<Arc<[Text]>>),
     /// A map of keys and values.
     Map(Arc<Self>, Arc<Self>),
@@ -82,7 +83,8 @@ impl Type {
         self.fits(other, false)
     }
 
-    /// Compatibility. Strictly, each object of a schema is a type of its own, even where two have the same fields.
+    /// Compatibility. Strictly, each object of a schema is a type of its own, even where two have
+    /// the same fields.
     pub(crate) fn fits(&self, other: &Self, is_strict: bool) -> bool {
         match (self.bare(), other.bare()) {
             (Self::Dyn, _) | (_, Self::Dyn) => true,

@@ -1,4 +1,5 @@
-//! `counter SECONDS` increments a counter, which is the version of a key, and checks that a watch sees each step once.
+//! `counter SECONDS` increments a counter, which is the version of a key, and checks that a watch
+//! sees each step once.
 
 use std::error::Error;
 use std::io::Write;

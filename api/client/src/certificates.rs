@@ -1,4 +1,5 @@
-//! The client's certificates. Those from files are read for each connection, because they are renewed.
+//! The client's certificates. Those from files are read for each connection, because they are
+//! renewed.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -57,7 +58,8 @@ impl Certificates {
         !self.files.0.is_empty()
     }
 
-    /// In the middle of a renewal a file may be missing, or not match the other. The previous certificates then stay in use.
+    /// In the middle of a renewal a file may be missing, or not match the other. The previous
+    /// certificates then stay in use.
     pub(crate) fn current(&self) -> Arc<ClientConfig> {
         let mut last_usable = self.last_usable.lock().unwrap_or_else(PoisonError::into_inner);
         if self.has_files()

@@ -22,7 +22,8 @@ use crate::certificates::Certificates;
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// The kernel accepts connections for a master that is frozen. Masters give a handshake as long.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// A connection on which nothing has been heard for so long is asked, and given up when it stays silent.
+/// A connection on which nothing has been heard for so long is asked, and given up when it stays
+/// silent.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 
 /// Makes connections to one master.
@@ -110,7 +111,8 @@ async fn dial(route: Route) -> io::Result<TokioIo<Box<dyn Stream>>> {
     }
 }
 
-/// Whether an attempt's message was sent. Either the connection takes the message first, or the caller withdraws it.
+/// Whether an attempt's message was sent. Either the connection takes the message first, or the
+/// caller withdraws it.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery(Arc<OnceLock<bool>>);
 

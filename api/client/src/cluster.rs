@@ -22,7 +22,8 @@ impl Client {
         self.masters.call(RetryPolicy::Always, v1::ClusterStatusRequest {}, send).await
     }
 
-    /// Makes a token that lets its bearer join. An unused token expires, so the call is repeated after any failure.
+    /// Makes a token that lets its bearer join. An unused token expires, so the call is repeated
+    /// after any failure.
     ///
     /// # Errors
     /// When no master answers.

@@ -15,7 +15,8 @@ const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Long enough for several elections, and for all masters to restart.
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Where a cluster is, and who the client is. Change its options before [`Config::connect`], if needed.
+/// Where a cluster is, and who the client is. Change its options before [`Config::connect`], if
+/// needed.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Config {
@@ -27,7 +28,8 @@ pub struct Config {
     pub server_name: Option<String>,
     /// An `http://`, `https://` or `socks5://` proxy to connect through.
     pub proxy_url: Option<String>,
-    /// Without that, whether `HTTPS_PROXY` is tried for a master that is not reached directly. True by default.
+    /// Without that, whether `HTTPS_PROXY` is tried for a master that is not reached directly. True
+    /// by default.
     pub uses_environment_proxy: bool,
     pub(crate) files: PemFiles,
 }
@@ -46,8 +48,8 @@ impl From<Options> for Config {
 }
 
 impl Config {
-    /// From `KUBECONFIG`, else the pod's ServiceAccount, else `~/.kube/config`. `TRIREME_MASTERS`, addresses
-    /// separated by commas, replaces the server.
+    /// From `KUBECONFIG`, else the pod's ServiceAccount, else `~/.kube/config`. `TRIREME_MASTERS`,
+    /// addresses separated by commas, replaces the server.
     ///
     /// # Errors
     /// [`Error::Setup`] when a file cannot be read or used.

@@ -10,7 +10,8 @@ use crate::masters::PAUSE_MAX;
 use crate::{Client, Error, Freshness, Watch};
 
 impl Client {
-    /// The entry of an election's leader or a lock's holder. Its `create_revision` is the fencing token.
+    /// The entry of an election's leader or a lock's holder. Its `create_revision` is the fencing
+    /// token.
     ///
     /// # Errors
     /// As [`Client::get`].
@@ -20,7 +21,8 @@ impl Client {
         Ok(candidates.into_iter().min_by_key(|entry| entry.create_revision))
     }
 
-    /// What [`Client::leader`] returns, and then each change of it. A slow reader may miss a leader.
+    /// What [`Client::leader`] returns, and then each change of it. A slow reader may miss a
+    /// leader.
     pub fn observe(&self, name: &str) -> LeaderWatch {
         LeaderWatch {
             client: self.clone(),

@@ -20,10 +20,12 @@ pub enum Error {
     /// The call may or may not have had its effect.
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
-    /// No master could be reached in time, or none answered within [`crate::Options::deadline`]; nothing was changed.
+    /// No master could be reached in time, or none answered within [`crate::Options::deadline`];
+    /// nothing was changed.
     #[error("no master answered in time, the last said: {0}")]
     Unreachable(String),
-    /// The timeout of [`crate::Client::with_timeout`] passed while the call waited for a response; nothing was changed.
+    /// The timeout of [`crate::Client::with_timeout`] passed while the call waited for a response;
+    /// nothing was changed.
     #[error("no master answered in time, the last said: {0}")]
     TimedOut(String),
     /// The masters' certificates do not match the CA or the server name; nothing was changed.

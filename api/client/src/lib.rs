@@ -1,12 +1,14 @@
 //! The typed client of `trireme.v1`, for the command line, tests and other programs.
 //!
-//! It knows several masters and speaks to one of them; when that one fails, the next. Reads, lists and watches go on at
-//! another master where they stopped, within the caller's deadline. Each write has a request id, and is retried with it. While a
-//! cluster has masters of an earlier release, a write is sent again only when it is known to have changed nothing.
+//! It knows several masters and speaks to one of them; when that one fails, the next. Reads, lists
+//! and watches go on at another master where they stopped, within the caller's deadline. Each write
+//! has a request id, and is retried with it. While a cluster has masters of an earlier release, a
+//! write is sent again only when it is known to have changed nothing.
 //!
 //! Invariants:
 //! - no write is applied twice while the cluster remembers its id;
-//! - a list is of one revision, a watch has neither gaps nor repetitions, however many masters they went through;
+//! - a list is of one revision, a watch has neither gaps nor repetitions, however many masters they
+//!   went through;
 //! - every call ends by its deadline; watches have none, and end when they are dropped.
 //!
 //! ```no_run
@@ -18,7 +20,8 @@
 //! # }
 //! ```
 //!
-//! [`Client::lock`] holds a lock, and [`Client::campaign`] leads an election. A [`Session`] holds several with one lease.
+//! [`Client::lock`] holds a lock, and [`Client::campaign`] leads an election. A [`Session`] holds
+//! several with one lease.
 
 mod certificates;
 mod channel;

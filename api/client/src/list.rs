@@ -37,8 +37,8 @@ impl List {
     /// The next entries, in key order; `None` at the end.
     ///
     /// # Errors
-    /// As a read's. A list that was interrupted for so long that its revision was compacted ends with
-    /// [`Error::Compacted`].
+    /// As a read's. A list that was interrupted for so long that its revision was compacted ends
+    /// with [`Error::Compacted`].
     pub async fn next(&mut self) -> Result<Option<Vec<v1::Entry>>, Error> {
         let until = self.masters.until();
         while !self.ended {

@@ -1,4 +1,5 @@
-//! Locks and campaigns. Each candidate puts a key below the name, and the oldest key holds the lock.
+//! Locks and campaigns. Each candidate puts a key below the name, and the oldest key holds the
+//! lock.
 
 use std::sync::{Arc, OnceLock};
 
@@ -11,7 +12,8 @@ use crate::masters::{PAUSE_MAX, random_id};
 use crate::session::SessionState;
 use crate::{Client, Error, Session, lock_queue, store_service};
 
-/// A held lock, or the leadership of an election. It lasts until it is released, dropped or [lost](Lock::lost).
+/// A held lock, or the leadership of an election. It lasts until it is released, dropped or
+/// [lost](Lock::lost).
 #[derive(Debug)]
 #[must_use = "dropping a lock releases it"]
 pub struct Lock {
@@ -19,7 +21,8 @@ pub struct Lock {
     token: u64,
     /// The session that was started for this lock, and ends with it.
     own_session: Option<Session>,
-    /// Closed by the task that watches the key. A watch takes one of the connection's streams, so it starts on demand.
+    /// Closed by the task that watches the key. A watch takes one of the connection's streams, so
+    /// it starts on demand.
     held: OnceLock<watch::Receiver<()>>,
 }
 
@@ -44,7 +47,8 @@ enum KeyState {
 }
 
 impl Client {
-    /// Waits for a lock, which keeps a session of its own alive. Drop the future to give up. Locks are not reentrant.
+    /// Waits for a lock, which keeps a session of its own alive. Drop the future to give up. Locks
+    /// are not reentrant.
     ///
     /// ```no_run
     /// # async fn example(client: api_client::Client) -> Result<(), api_client::Error> {
@@ -71,7 +75,8 @@ impl Client {
         Lock::owning(self.session(ttl_seconds).await?, name, Bytes::new()).try_acquire().await
     }
 
-    /// As [`Client::lock`], to lead an election. Others see the value by [`Client::observe`]. Release the result to resign.
+    /// As [`Client::lock`], to lead an election. Others see the value by [`Client::observe`].
+    /// Release the result to resign.
     ///
     /// # Errors
     /// As [`Client::lock`].
@@ -86,7 +91,8 @@ impl Client {
 }
 
 impl Session {
-    /// As [`Client::lock`], in this session. Keep the session: the lock is lost when that is dropped.
+    /// As [`Client::lock`], in this session. Keep the session: the lock is lost when that is
+    /// dropped.
     ///
     /// # Errors
     /// As [`Client::lock`].
@@ -122,7 +128,8 @@ impl Candidate {
 
     async fn dequeue(&mut self) -> Result<(), Error> {
         if self.key_state == KeyState::Unknown {
-            // The put could arrive after the deletion. Once its id has an outcome, it cannot be applied again.
+            // The put could arrive after the deletion. Once its id has an outcome, it cannot be
+            // applied again.
             self.send_put().await?;
             self.key_state = KeyState::Present;
         }
@@ -154,7 +161,8 @@ impl Candidate {
 }
 
 impl Lock {
-    /// The lock exists before it is held, so that dropping the future that waits for it removes the key.
+    /// The lock exists before it is held, so that dropping the future that waits for it removes the
+    /// key.
     fn new(session: &Session, name: &str, value: Bytes) -> Self {
         let request_id = random_id();
         let key = format!("{name}/{:x}-{request_id}", session.lease()).into();
@@ -196,8 +204,9 @@ impl Lock {
         Ok(Some(self))
     }
 
-    /// Waits until the lock is lost: its session has ended or was dropped, or its key was deleted. A disconnection alone
-    /// is not that. The key is watched from the first call on, and dropping the future loses nothing.
+    /// Waits until the lock is lost: its session has ended or was dropped, or its key was deleted.
+    /// A disconnection alone is not that. The key is watched from the first call on, and dropping
+    /// the future loses nothing.
     pub async fn lost(&self) {
         let mut held = self.held.get_or_init(|| self.watch_key()).clone();
         let _ = self.candidate.session.while_alive(held.changed()).await;

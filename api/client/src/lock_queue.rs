@@ -1,4 +1,5 @@
-//! Waiting in a lock's queue. Each waiter watches only the key before its own, so a handover wakes one.
+//! Waiting in a lock's queue. Each waiter watches only the key before its own, so a handover wakes
+//! one.
 
 use api_proto::v1;
 use bytes::Bytes;
@@ -35,7 +36,8 @@ pub(crate) async fn until_first(
     }
 }
 
-/// Waits until the key with this create revision is known to be gone. A failed read is no such knowledge.
+/// Waits until the key with this create revision is known to be gone. A failed read is no such
+/// knowledge.
 pub(crate) async fn until_deleted(client: &Client, key: &Bytes, create_revision: u64) {
     loop {
         let outcome = match client.get(key.clone(), Freshness::Linearizable).await {

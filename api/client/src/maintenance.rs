@@ -28,7 +28,8 @@ impl Client {
         Ok(Backup { stream, received: 0, total: None })
     }
 
-    /// Forgets what was superseded at or before a revision; the floor afterwards. Doing it twice is an error and no harm.
+    /// Forgets what was superseded at or before a revision; the floor afterwards. Doing it twice is
+    /// an error and no harm.
     ///
     /// # Errors
     /// [`Error::Compacted`] when it has been done.

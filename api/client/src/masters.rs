@@ -15,9 +15,11 @@ use crate::channel::{Channel, Connector, Delivery};
 use crate::error::{is_connect_failure, is_transient, is_untrusted, was_not_applied};
 use crate::{Config, Error, Tls};
 
-/// A call for a lease leaves a silent master after this, because a lease may last only 2 s. Other calls wait for the pings.
+/// A call for a lease leaves a silent master after this, because a lease may last only 2 s. Other
+/// calls wait for the pings.
 const SILENCE_LIMIT: Duration = Duration::from_secs(1);
-/// A call for a lease has time for this many attempts: two silent masters of five, an election, and a success.
+/// A call for a lease has time for this many attempts: two silent masters of five, an election, and
+/// a success.
 const LEASE_ATTEMPTS: u32 = 4;
 /// A year. The clock and gRPC's header cannot hold `Duration::MAX`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -37,7 +39,8 @@ pub struct Options {
     pub masters: Vec<String>,
     /// Certificates; `None` for a store-only server that listens in plain text.
     pub tls: Option<Tls>,
-    /// How long a call may take, with everything that is tried again. Watches and backups have no limit.
+    /// How long a call may take, with everything that is tried again. Watches and backups have no
+    /// limit.
     pub deadline: Duration,
 }
 
@@ -63,7 +66,8 @@ pub(crate) struct Masters {
     /// Which of them is in use; counts up, modulo their number.
     current: Arc<AtomicUsize>,
     pub(crate) timeout: Duration,
-    /// Whether that comes from [`Client::with_timeout`]. Programs rely on [`Error::Unreachable`] after [`Options::deadline`].
+    /// Whether that comes from [`Client::with_timeout`]. Programs rely on [`Error::Unreachable`]
+    /// after [`Options::deadline`].
     is_callers_timeout: bool,
     /// Of the first attempt. It doubles when all masters were silent, so that slow calls end too.
     attempt_limit: Duration,
@@ -140,9 +144,10 @@ impl Client {
         }
     }
 
-    /// A client on the same connections for one write, which has this id; a random one if it is empty. After
-    /// [`Error::OutcomeUnknown`], or after dropping the write's future, send it again to learn the outcome. A write
-    /// with the caller's id that gets no master's decision has an unknown outcome, even if this call sent nothing.
+    /// A client on the same connections for one write, which has this id; a random one if it is
+    /// empty. After [`Error::OutcomeUnknown`], or after dropping the write's future, send it again
+    /// to learn the outcome. A write with the caller's id that gets no master's decision has an
+    /// unknown outcome, even if this call sent nothing.
     ///
     /// # Errors
     /// [`Error::Setup`] unless the id is printable ASCII.
@@ -218,7 +223,8 @@ impl Masters {
             self.current.compare_exchange(number, number + 1, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// Replaces a connection whose certificate may have expired, so that the files are read again. Returns whether it did.
+    /// Replaces a connection whose certificate may have expired, so that the files are read again.
+    /// Returns whether it did.
     pub(crate) fn renew_identity(&self, number: usize, status: &Status) -> bool {
         let master = self.master(number);
         let may_be_renewed = status.code() == Code::Unauthenticated
@@ -296,7 +302,8 @@ impl Masters {
             request.set_timeout(left);
             if retry == RetryPolicy::WithId {
                 request.metadata_mut().insert("idempotency-key", id.clone());
-                // Masters of earlier releases would ignore the id, but they refuse gzip. A message need not use the encoding.
+                // Masters of earlier releases would ignore the id, but they refuse gzip. A message
+                // need not use the encoding.
                 request
                     .metadata_mut()
                     .insert("grpc-encoding", AsciiMetadataValue::from_static("gzip"));
@@ -333,7 +340,8 @@ impl Masters {
                 attempts.was_sent = true;
             }
 
-            // Also when this call cannot be repeated: the next one must not wait for the same master.
+            // Also when this call cannot be repeated: the next one must not wait for the same
+            // master.
             if is_transient(&status) || is_outcome_open(&status) {
                 self.fail_over(number);
                 attempts.may_be_applied |=
@@ -402,7 +410,8 @@ fn is_outcome_open(status: &Status) -> bool {
     matches!(status.code(), Code::DeadlineExceeded | Code::Unknown | Code::Cancelled)
 }
 
-/// Whether a master may say this before it looks up the request id, so that it tells nothing about an earlier attempt.
+/// Whether a master may say this before it looks up the request id, so that it tells nothing about
+/// an earlier attempt.
 fn is_inconclusive(status: &Status) -> bool {
     matches!(
         status.code(),

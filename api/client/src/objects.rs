@@ -62,7 +62,8 @@ impl Client {
     /// Creates an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the
+    /// deadline.
     pub async fn create_object(
         &self,
         request: v1::WriteObjectRequest,
@@ -74,7 +75,8 @@ impl Client {
     /// Replaces an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the
+    /// deadline.
     pub async fn update_object(
         &self,
         request: v1::WriteObjectRequest,
@@ -86,7 +88,8 @@ impl Client {
     /// Patches or applies an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the
+    /// deadline.
     pub async fn patch_object(&self, request: v1::PatchObjectRequest) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).patch(request).await };
         self.masters.call(RetryPolicy::WithId, request, send).await
@@ -95,7 +98,8 @@ impl Client {
     /// Deletes an object.
     ///
     /// # Errors
-    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the deadline.
+    /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the
+    /// deadline.
     pub async fn delete_object(
         &self,
         request: v1::DeleteObjectRequest,
@@ -126,8 +130,8 @@ impl Client {
         self.masters.call(RetryPolicy::Always, v1::DiscoverRequest {}, send).await
     }
 
-    /// Watches the changes after the `resource_version` of a list or an object. With "0" all objects come first, and one
-    /// bookmark ends them.
+    /// Watches the changes after the `resource_version` of a list or an object. With "0" all
+    /// objects come first, and one bookmark ends them.
     ///
     /// # Errors
     /// [`Error::Setup`] without one: such a watch could not go on at another master.
@@ -156,7 +160,8 @@ pub struct ObjectWatch {
     /// The number of the stream's channel.
     master: usize,
     stream: Option<Streaming<v1::ObjectEvent>>,
-    /// Initial objects are held back until they are all there: their versions may be too old to resume from.
+    /// Initial objects are held back until they are all there: their versions may be too old to
+    /// resume from.
     held: VecDeque<v1::ObjectEvent>,
 }
 
@@ -164,7 +169,8 @@ impl ObjectWatch {
     /// The next change. Dropping the future loses nothing.
     ///
     /// # Errors
-    /// `OUT_OF_RANGE` when the watch has fallen too far behind; what the API refuses. Masters that are away are waited for.
+    /// `OUT_OF_RANGE` when the watch has fallen too far behind; what the API refuses. Masters that
+    /// are away are waited for.
     pub async fn next(&mut self) -> Result<v1::ObjectEvent, Error> {
         let mut backoff = Backoff::of(&self.masters);
         let mut has_just_renewed = false;

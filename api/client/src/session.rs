@@ -14,8 +14,9 @@ use crate::{Client, Error};
 /// Two thirds of the TTL remain for a renewal to find a master that serves.
 const RENEWALS_PER_TTL: u32 = 3;
 
-/// A lease that a task renews. It ends one TTL after its last acknowledged renewal was sent, which is before the lease can
-/// expire. Dropping it ends it too: its locks are lost, and its lease then expires.
+/// A lease that a task renews. It ends one TTL after its last acknowledged renewal was sent, which
+/// is before the lease can expire. Dropping it ends it too: its locks are lost, and its lease then
+/// expires.
 #[derive(Debug)]
 pub struct Session {
     pub(crate) state: Arc<SessionState>,
@@ -73,7 +74,8 @@ impl Session {
         self.state.ended().await;
     }
 
-    /// Ends the session and revokes its lease, which releases its locks. If that fails, the lease expires.
+    /// Ends the session and revokes its lease, which releases its locks. If that fails, the lease
+    /// expires.
     pub async fn close(&self) {
         let client = self
             .state

@@ -11,7 +11,8 @@ fn one(key: Bytes) -> v1::KeyRange {
     v1::KeyRange { start: key, end: None }
 }
 
-/// This client takes larger messages than gRPC's default, to which masters cut ranges without a limit.
+/// This client takes larger messages than gRPC's default, to which masters cut ranges without a
+/// limit.
 fn ask_for_whole_ranges(txn: &mut v1::TxnRequest) {
     for op in txn.then.iter_mut().chain(&mut txn.otherwise) {
         match &mut op.op {
@@ -75,7 +76,8 @@ impl Client {
             .revision)
     }
 
-    /// Writes a key when its last change has this revision (0: when it is not there). `None` when it has another.
+    /// Writes a key when its last change has this revision (0: when it is not there). `None` when
+    /// it has another.
     ///
     /// # Errors
     /// As [`Client::txn`].

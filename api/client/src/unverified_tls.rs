@@ -1,5 +1,5 @@
-//! TLS without verification of the server: for joining, where the answer is verified by the token, for peers on
-//! loopback with certificates of their own, and for the probes of pods.
+//! TLS without verification of the server: for joining, where the answer is verified by the token,
+//! for peers on loopback with certificates of their own, and for the probes of pods.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ pub fn unverified_tls(provider: Arc<CryptoProvider>) -> Result<ClientConfig, Err
     Ok(config)
 }
 
-/// A TLS configuration that does not even read the server's certificate, so that any version and key of it will do.
+/// A TLS configuration that does not even read the server's certificate, so that any version and
+/// key of it will do.
 ///
 /// # Errors
 /// As [`unverified_tls`].

@@ -64,17 +64,18 @@ impl Watch {
         Self { masters, keys, with_previous, position, stream: None }
     }
 
-    /// Every event up to this revision has been returned. `None` before the first answer of a watch from now on.
+    /// Every event up to this revision has been returned. `None` before the first answer of a watch
+    /// from now on.
     pub fn progress(&self) -> Option<u64> {
         self.position.progress
     }
 
-    /// The next events, in order of their revisions; none when only [`Watch::progress`] has moved. Dropping the future
-    /// loses nothing.
+    /// The next events, in order of their revisions; none when only [`Watch::progress`] has moved.
+    /// Dropping the future loses nothing.
     ///
     /// # Errors
-    /// [`Error::Compacted`] when the watch has fallen too far behind; what a master refuses for good. Masters that are
-    /// away are waited for.
+    /// [`Error::Compacted`] when the watch has fallen too far behind; what a master refuses for
+    /// good. Masters that are away are waited for.
     pub async fn next(&mut self) -> Result<Vec<v1::Event>, Error> {
         let mut backoff = Backoff::of(&self.masters);
         let mut has_just_renewed = false;

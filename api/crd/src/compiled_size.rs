@@ -1,6 +1,7 @@
 //! Estimates of the memory of compiled schemas and tables, for the cache.
 //!
-//! Rules, patterns and the types for field ownership are compiled on first use. They count from the start.
+//! Rules, patterns and the types for field ownership are compiled on first use. They count from the
+//! start.
 
 use std::collections::BTreeSet;
 

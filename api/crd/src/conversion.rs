@@ -67,7 +67,8 @@ pub fn review<'a>(
     }
 }
 
-/// The converted objects in the answer to a review. Of their metadata a webhook may change labels and annotations only.
+/// The converted objects in the answer to a review. Of their metadata a webhook may change labels
+/// and annotations only.
 ///
 /// # Errors
 /// With the end of the sentence "conversion webhook for <kind> …".

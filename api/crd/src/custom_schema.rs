@@ -17,7 +17,8 @@ pub struct CustomSchema {
 }
 
 impl CustomSchema {
-    /// Compiles a schema. Total: a pattern or rule that does not compile refuses the values that it applies to.
+    /// Compiles a schema. Total: a pattern or rule that does not compile refuses the values that it
+    /// applies to.
     pub fn compile(schema: &Value) -> Self {
         Self { root: Node::root(schema), types: OnceLock::new() }
     }
@@ -27,8 +28,8 @@ impl CustomSchema {
         self.types.get_or_init(|| ownership::types_of(&self.root)).last()
     }
 
-    /// Drops the fields that the schema does not know, and returns their paths. Nulls go too, unless they are allowed or have a
-    /// default.
+    /// Drops the fields that the schema does not know, and returns their paths. Nulls go too,
+    /// unless they are allowed or have a default.
     ///
     /// # Errors
     /// When the metadata of the object, or of one that it embeds, is no `ObjectMeta`.
@@ -41,8 +42,8 @@ impl CustomSchema {
         defaulting::apply(&self.root, object);
     }
 
-    /// Findings about an object. What is wrong with a part that is as in `old` does not count; rules that fail there add
-    /// `warnings`.
+    /// Findings about an object. What is wrong with a part that is as in `old` does not count;
+    /// rules that fail there add `warnings`.
     pub fn validate(&self, new: &Value, old: Option<&Value>, warnings: &mut Vec<String>) -> Causes {
         let mut causes = validation::validate(&self.root, new, old, Place::Root);
         rules::validate(&self.root, new, old, Place::Root, &mut causes, warnings);
@@ -50,8 +51,8 @@ impl CustomSchema {
     }
 }
 
-/// Rewords findings about a write to `/status`. Kubernetes validates the status alone there, so the paths in its messages begin
-/// below it, and suites of operators match on them.
+/// Rewords findings about a write to `/status`. Kubernetes validates the status alone there, so the
+/// paths in its messages begin below it, and suites of operators match on them.
 pub fn name_from_status(causes: &mut Causes) {
     for cause in causes {
         if let Some(below) = cause.field.strip_prefix("status.") {

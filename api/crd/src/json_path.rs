@@ -1,6 +1,8 @@
-//! JSONPath in kubectl's dialect, for printer columns: fields, indexes, slices, wildcards, recursive descent and filters.
+//! JSONPath in kubectl's dialect, for printer columns: fields, indexes, slices, wildcards,
+//! recursive descent and filters.
 //!
-//! Libraries implement RFC 9535, which has neither `\.` in names nor names with `-` and `/`; published definitions use both.
+//! Libraries implement RFC 9535, which has neither `\.` in names nor names with `-` and `/`;
+//! published definitions use both.
 
 use std::cmp::Ordering;
 

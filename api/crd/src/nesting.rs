@@ -3,8 +3,8 @@
 use api_json::Value;
 use api_kinds::{Cause, Reason};
 
-/// JSON is read to 128 levels. An object must stay readable with its managedFields, which repeat it five levels down, and inside
-/// a review.
+/// JSON is read to 128 levels. An object must stay readable with its managedFields, which repeat it
+/// five levels down, and inside a review.
 const LEVELS_MAX: usize = 112;
 
 /// A finding about the first field of an object that is nested too deeply.

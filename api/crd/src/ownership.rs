@@ -1,4 +1,5 @@
-//! The types of a custom resource for `api/schema`, so that managedFields and server-side apply work as for built-in kinds.
+//! The types of a custom resource for `api/schema`, so that managedFields and server-side apply
+//! work as for built-in kinds.
 
 use api_schema::{Definition, Definitions, Field, Schema, Type};
 
@@ -37,7 +38,8 @@ impl Builder {
         }
         let additional = match &node.additional {
             Some(below) => Some(self.field("", below)),
-            // An object that declares nothing takes anything from an apply, and loses it to pruning.
+            // An object that declares nothing takes anything from an apply, and loses it to
+            // pruning.
             None => (preserves || fields.is_empty()).then(|| Field::new("", UNTYPED)),
         };
         let mut definition = Definition::structure("", fields);

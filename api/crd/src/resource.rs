@@ -12,7 +12,8 @@ use crate::compiled_size::{compiled_bytes, printer_bytes};
 use crate::openapi::Section;
 use crate::{CustomSchema, Printer, nesting, scale};
 
-/// What is kept of an established definition: its names. Every other part is compiled when a request needs it, and cached.
+/// What is kept of an established definition: its names. Every other part is compiled when a
+/// request needs it, and cached.
 pub struct ParsedDefinition {
     crd: Crd,
     revision: u64,
@@ -34,7 +35,8 @@ pub struct CustomResource {
     json: Box<dyn Fn() -> Bytes + Send + Sync>,
 }
 
-/// One version of a custom resource. A request holds it to its end, whatever becomes of the definition.
+/// One version of a custom resource. A request holds it to its end, whatever becomes of the
+/// definition.
 #[derive(Clone)]
 pub struct CustomVersion {
     resource: Arc<CustomResource>,

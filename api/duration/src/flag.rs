@@ -1,4 +1,5 @@
-//! Value parsers for flags and configuration keys. Each takes Go's syntax and days: `30s`, `1h30m`, `7d`.
+//! Value parsers for flags and configuration keys. Each takes Go's syntax and days: `30s`, `1h30m`,
+//! `7d`.
 //!
 //! A flag with a unit of its own (`--ttl-s`, `--valid-days`) also takes a bare number of that unit.
 

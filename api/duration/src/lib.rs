@@ -1,6 +1,7 @@
 //! Durations as text, in the syntax of Go's `time.ParseDuration`: `30s`, `1h30m`, `-1.5ms`, `0`.
 //!
-//! The one parser for requests, objects, CEL and configuration files. [`flag`] has what the command line adds to it.
+//! The one parser for requests, objects, CEL and configuration files. [`flag`] has what the command
+//! line adds to it.
 
 pub mod flag;
 
@@ -19,7 +20,8 @@ pub fn parse_ns(text: &str) -> Option<i64> {
     to_i64(parse_with(text, go_unit)?)
 }
 
-/// As [`parse_ns`], for OpenAPI's format `duration`, which also has days, weeks and units in words: `3 days`.
+/// As [`parse_ns`], for OpenAPI's format `duration`, which also has days, weeks and units in words:
+/// `3 days`.
 pub fn parse_words_ns(text: &str) -> Option<i64> {
     const WORDS: [(&str, i64); 8] = [
         ("nano", 1),
@@ -37,7 +39,8 @@ pub fn parse_words_ns(text: &str) -> Option<i64> {
     })?)
 }
 
-/// A duration in a configuration file: as [`parse_words_ns`] or ISO 8601 (`PT30S`), and not negative.
+/// A duration in a configuration file: as [`parse_words_ns`] or ISO 8601 (`PT30S`), and not
+/// negative.
 pub fn parse_setting(text: &str) -> Option<Duration> {
     let other_forms = || to_i64(text.parse::<jiff::SignedDuration>().ok()?.as_nanos());
     Some(Duration::from_nanos(parse_words_ns(text).or_else(other_forms)?.try_into().ok()?))
@@ -60,7 +63,8 @@ fn go_unit(unit: &str) -> Option<i64> {
     })
 }
 
-/// Sums numbers with units. It cannot overflow: a text has fewer than 2^7 terms, each below 2^64 weeks of 2^50 ns.
+/// Sums numbers with units. It cannot overflow: a text has fewer than 2^7 terms, each below 2^64
+/// weeks of 2^50 ns.
 fn parse_with(text: &str, unit_ns: fn(&str) -> Option<i64>) -> Option<i128> {
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let (mut rest, mut total) = (text.strip_prefix(['-', '+']).unwrap_or(text), 0);

@@ -1,7 +1,10 @@
-//! Verification of a server's certificate by trusted authorities, with Go's rules where they differ from webpki's.
+//! Verification of a server's certificate by trusted authorities, with Go's rules where they differ
+//! from webpki's.
 //!
-//! - A certificate that is itself trusted needs no issuer: many webhooks serve a self-signed authority.
-//! - An authority counts only while it is valid, and only if it may sign certificates. webpki looks at its name and key alone.
+//! - A certificate that is itself trusted needs no issuer: many webhooks serve a self-signed
+//!   authority.
+//! - An authority counts only while it is valid, and only if it may sign certificates. webpki looks
+//!   at its name and key alone.
 //! - A server's certificate may say `CA:TRUE`, as `openssl req -x509 -CA …` makes it.
 
 use std::ops::RangeInclusive;
@@ -82,8 +85,9 @@ impl Authorities {
     }
 }
 
-/// webpki refuses a leaf with `CA:TRUE`, and has no switch for that. So it is shown a copy that says `CA:FALSE`, and where it
-/// verifies the signature of that copy, the signature of the original is verified. All its other checks stay in force.
+/// webpki refuses a leaf with `CA:TRUE`, and has no switch for that. So it is shown a copy that
+/// says `CA:FALSE`, and where it verifies the signature of that copy, the signature of the original
+/// is verified. All its other checks stay in force.
 fn verify_chain(
     leaf: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
@@ -104,7 +108,8 @@ fn verify_chain(
     verify(&copy[..].into(), &algorithms)
 }
 
-/// A copy of a certificate with `CA:TRUE` that says `CA:FALSE`, and where the signed part is in both.
+/// A copy of a certificate with `CA:TRUE` that says `CA:FALSE`, and where the signed part is in
+/// both.
 fn without_ca_flag(der: &[u8]) -> Option<(Vec<u8>, RangeInclusive<usize>)> {
     let (_, parsed) = X509Certificate::from_der(der).ok()?;
     let offset = |part: &[u8]| part.as_ptr().addr() - der.as_ptr().addr();

@@ -1,4 +1,5 @@
-//! Requests by URL, for S3 servers and trace collectors. Each has its own connection, because they are few, and large or not urgent.
+//! Requests by URL, for S3 servers and trace collectors. Each has its own connection, because they
+//! are few, and large or not urgent.
 
 use std::convert::Infallible;
 use std::io;
@@ -71,7 +72,8 @@ impl HttpClient {
             Some(path) => {
                 read_authorities(path).map_err(|error| Error::CaFile(path.to_owned(), error))?
             }
-            // Some of a system's authorities may be odd, and it may have none at all: then https fails, and says so.
+            // Some of a system's authorities may be odd, and it may have none at all: then https
+            // fails, and says so.
             None => Authorities::new(rustls_native_certs::load_native_certs().certs),
         }))
     }

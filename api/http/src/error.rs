@@ -1,4 +1,5 @@
-//! The client's errors. Those of connecting are worded as Go's, because they appear in webhooks' refusals and probes' events.
+//! The client's errors. Those of connecting are worded as Go's, because they appear in webhooks'
+//! refusals and probes' events.
 
 use std::io;
 use std::path::PathBuf;

@@ -8,10 +8,12 @@ use hyper_util::rt::TokioIo;
 
 use crate::stream::Stream;
 
-/// Sends one request at a time. Dropping it closes the connection once the last response has been read.
+/// Sends one request at a time. Dropping it closes the connection once the last response has been
+/// read.
 pub type Connection<B> = SendRequest<B>;
 
-/// Starts HTTP/1.1. Header names are capitalized as Go's are, for servers that compare them by case.
+/// Starts HTTP/1.1. Header names are capitalized as Go's are, for servers that compare them by
+/// case.
 pub async fn open<B>(stream: Box<dyn Stream>) -> hyper::Result<Connection<B>>
 where
     B: Body + Send + 'static,

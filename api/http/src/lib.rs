@@ -1,7 +1,8 @@
 //! The HTTP client, on hyper: TCP, proxies, TLS and HTTP/1.1.
 //!
-//! A [`Route`] opens a connection, and [`http1`] sends requests on it. [`HttpClient`] does both for a URL. Callers decide how long to keep
-//! a connection: hyper-util's client pools by URL, but one address can be reached through several tunnels and with several certificates.
+//! A [`Route`] opens a connection, and [`http1`] sends requests on it. [`HttpClient`] does both for
+//! a URL. Callers decide how long to keep a connection: hyper-util's client pools by URL, but one
+//! address can be reached through several tunnels and with several certificates.
 
 mod authorities;
 mod client;

@@ -85,7 +85,8 @@ impl Proxy {
         Self { always_tunnels: true, ..self }
     }
 
-    /// Prepares a request to a server without TLS. An HTTP proxy forwards it without a tunnel, and so needs the whole URL and the login.
+    /// Prepares a request to a server without TLS. An HTTP proxy forwards it without a tunnel, and
+    /// so needs the whole URL and the login.
     pub fn forward<B>(&self, authority: &str, request: &mut Request<B>) -> http::Result<()> {
         if self.scheme != Scheme::Socks5 {
             *request.uri_mut() = format!("http://{authority}{}", request.uri()).parse()?;
@@ -100,7 +101,8 @@ impl Proxy {
         self.scheme == Scheme::Https
     }
 
-    /// Turns a connection to the proxy into one to the peer, unless the proxy forwards each request.
+    /// Turns a connection to the proxy into one to the peer, unless the proxy forwards each
+    /// request.
     pub(crate) async fn handshake(
         &self,
         stream: &mut dyn Stream,

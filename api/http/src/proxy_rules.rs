@@ -1,4 +1,5 @@
-//! HTTP proxies from the environment: `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, with the meaning that Go programs give them.
+//! HTTP proxies from the environment: `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`, with the meaning
+//! that Go programs give them.
 
 use std::net::IpAddr;
 

@@ -15,7 +15,8 @@ use crate::proxy::Proxy;
 use crate::proxy_rules::ProxyRules;
 use crate::stream::{ATTEMPT_DELAY, Address, Stream};
 
-/// For a fallback proxy's four round trips. A proxy that hangs delays the failover from a dead server by this much.
+/// For a fallback proxy's four round trips. A proxy that hangs delays the failover from a dead
+/// server by this much.
 const FALLBACK_LIMIT: Duration = Duration::from_secs(3);
 
 /// The client's side of TLS.
@@ -47,7 +48,8 @@ impl Route {
         Self { server, tls, proxy: None, fallback: None }
     }
 
-    /// The same route through a proxy. As in kubectl, the server's CA bundle also verifies the proxy.
+    /// The same route through a proxy. As in kubectl, the server's CA bundle also verifies the
+    /// proxy.
     #[must_use]
     pub fn through(self, proxy: Proxy, config: &ClientConfig) -> Self {
         // CONNECT is sent in HTTP/1.1.
@@ -56,8 +58,9 @@ impl Route {
         Self { proxy: Some((proxy, Arc::new(config))), ..self }
     }
 
-    /// A direct route with TLS, which falls back on the proxy that the rules choose. The direct connection comes first, because a
-    /// proxy that is set for the internet seldom leads to a private cluster. For the same reason a malformed one is ignored.
+    /// A direct route with TLS, which falls back on the proxy that the rules choose. The direct
+    /// connection comes first, because a proxy that is set for the internet seldom leads to a
+    /// private cluster. For the same reason a malformed one is ignored.
     #[must_use]
     pub fn or_through(mut self, rules: &ProxyRules) -> Self {
         if let Some(tls) = &self.tls
@@ -147,7 +150,8 @@ async fn race<'a>(
     }
 }
 
-/// Callers give up after a rejected certificate. One that came through the proxy may be the proxy's own, and so does not count.
+/// Callers give up after a rejected certificate. One that came through the proxy may be the proxy's
+/// own, and so does not count.
 fn both_failed(direct: Error, proxied: Error) -> Error {
     match direct {
         Error::Tls(_) => direct,

@@ -14,7 +14,8 @@ use crate::error::Error;
 /// How long one address is tried alone: the delay that RFC 8305 recommends.
 pub(crate) const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connects to the first address that answers (Happy Eyeballs). One that drops packets delays the next only briefly.
+/// Connects to the first address that answers (Happy Eyeballs). One that drops packets delays the
+/// next only briefly.
 ///
 /// # Errors
 /// The last error, when all addresses fail.
@@ -96,7 +97,8 @@ mod tests {
         });
         let [silent, _refusing, serving] = sockets;
         let _listeners = [silent.listen(0).unwrap(), serving.listen(1).unwrap()];
-        // Linux drops the packets for a listener whose queue is full, and gives up on them after two minutes.
+        // Linux drops the packets for a listener whose queue is full, and gives up on them after
+        // two minutes.
         let _queued = TcpStream::connect(addresses[0]).await.unwrap();
 
         let socket = tokio::time::timeout(Duration::from_secs(60), connect_any(addresses.into()))

@@ -1,4 +1,5 @@
-//! The verifier of the servers that users name: webhooks, aggregated APIs, identity providers and object stores.
+//! The verifier of the servers that users name: webhooks, aggregated APIs, identity providers and
+//! object stores.
 
 use std::sync::Arc;
 
@@ -92,7 +93,8 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-/// webpki reads no certificate of version 1. It has no names, so only a server that is not verified gets this far with one.
+/// webpki reads no certificate of version 1. It has no names, so only a server that is not verified
+/// gets this far with one.
 fn of_version_1<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
     (parsed.version() == X509Version::V1).then_some(parsed)

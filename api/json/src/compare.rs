@@ -1,4 +1,5 @@
-//! Comparison of values with Rust's strings, numbers and booleans: `pod["status"]["phase"] == "Running"`.
+//! Comparison of values with Rust's strings, numbers and booleans:
+//! `pod["status"]["phase"] == "Running"`.
 
 use crate::value::{Text, Value};
 

@@ -1,4 +1,5 @@
-//! Conversion of Rust's types into values: `From` for what is given away, [`ToValue`] for what is lent.
+//! Conversion of Rust's types into values: `From` for what is given away, [`ToValue`] for what is
+//! lent.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,8 @@ use serde_json::Number;
 use crate::map::Map;
 use crate::value::{Text, Value};
 
-/// A type that may stand in [`json!`](crate::json). Other types that serde can write go through [`to_value`](crate::to_value).
+/// A type that may stand in [`json!`](crate::json). Other types that serde can write go through
+/// [`to_value`](crate::to_value).
 pub trait ToValue {
     /// The value. Objects in it are shared, not copied.
     fn to_value(&self) -> Value;

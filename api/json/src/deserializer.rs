@@ -10,7 +10,8 @@ use serde_json::{Error, Result};
 use crate::map::Map;
 use crate::value::Value;
 
-/// Reads a typed struct from a value, as from its text: unlike `deserialize(&value)` it reads maps with numbers as keys too.
+/// Reads a typed struct from a value, as from its text: unlike `deserialize(&value)` it reads maps
+/// with numbers as keys too.
 ///
 /// # Errors
 /// When the value is not of the type's shape.

@@ -1,11 +1,15 @@
-//! JSON values for API objects: serde_json's interface over a representation that is cheap to build, copy and drop.
+//! JSON values for API objects: serde_json's interface over a representation that is cheap to
+//! build, copy and drop.
 //!
-//! - A [`Map`] is one allocation, searched without hashing while it is small, and copied on write. The clone of an object
-//!   counts one reference; a change to the clone copies the maps on the way to the field.
-//! - A [`Text`] of up to 23 bytes, as nearly every field name is, lies in place. Longer ones are shared by their clones.
+//! - A [`Map`] is one allocation, searched without hashing while it is small, and copied on write.
+//!   The clone of an object counts one reference; a change to the clone copies the maps on the way
+//!   to the field.
+//! - A [`Text`] of up to 23 bytes, as nearly every field name is, lies in place. Longer ones are
+//!   shared by their clones.
 //! - Fields keep their order. Equality does not depend on it.
 //!
-//! Text is read by serde_json, whose functions are exported here: a crate that handles objects names one JSON crate.
+//! Text is read by serde_json, whose functions are exported here: a crate that handles objects
+//! names one JSON crate.
 
 mod compare;
 mod convert;

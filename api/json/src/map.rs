@@ -9,7 +9,8 @@ use indexmap::IndexMap;
 
 use crate::value::{Text, Value};
 
-/// Up to here comparing every name is quicker than hashing one. Beyond, a body of many fields would take quadratic time.
+/// Up to here comparing every name is quicker than hashing one. Beyond, a body of many fields would
+/// take quadratic time.
 const LISTED_MAX: usize = 32;
 
 type Field = (Text, Value);
@@ -18,7 +19,8 @@ type Field = (Text, Value);
 #[derive(Clone)]
 pub struct Map {
     fields: Fields,
-    /// The marks of all names that it has had. Most fields that defaults and validation ask for are absent.
+    /// The marks of all names that it has had. Most fields that defaults and validation ask for are
+    /// absent.
     marks: u64,
 }
 
@@ -159,7 +161,8 @@ impl Map {
         self.iter_mut().map(|(_, value)| value)
     }
 
-    /// Whether one is an unchanged clone of the other: then they are equal, without a look at their fields.
+    /// Whether one is an unchanged clone of the other: then they are equal, without a look at their
+    /// fields.
     #[inline]
     pub fn is_clone_of(&self, other: &Self) -> bool {
         match (&self.fields, &other.fields) {

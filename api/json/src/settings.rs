@@ -4,7 +4,8 @@ use serde::de::DeserializeOwned;
 
 use crate::value::Value;
 
-/// Reads a typed struct as Go does: a field that is null, such as a list whose items are commented out, is not set.
+/// Reads a typed struct as Go does: a field that is null, such as a list whose items are commented
+/// out, is not set.
 ///
 /// # Errors
 /// What is wrong, behind the path of its field: `rules[1].level: …`.

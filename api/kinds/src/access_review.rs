@@ -1,4 +1,5 @@
-//! Validation of the reviews of authorization.k8s.io/v1 that ask about one request. They are answered and not stored.
+//! Validation of the reviews of authorization.k8s.io/v1 that ask about one request. They are
+//! answered and not stored.
 
 use api_json::Value;
 use api_types::MapOf;

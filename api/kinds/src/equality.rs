@@ -1,5 +1,5 @@
-//! Semantic equality, as after decoding into Kubernetes' Go types: absent and empty values are equal, and so are
-//! the notations of one amount.
+//! Semantic equality, as after decoding into Kubernetes' Go types: absent and empty values are
+//! equal, and so are the notations of one amount.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
@@ -8,8 +8,9 @@ use api_json::{Map, Value};
 
 use crate::quantity::Quantity;
 
-/// Fields whose Go types are pointers, so that `false`, 0, `""` or `{}` says something else than nothing. Where the name alone does not
-/// decide, the field that holds the struct comes first. A test in `api/schema` compares this list with the table of Go's structs.
+/// Fields whose Go types are pointers, so that `false`, 0, `""` or `{}` says something else than
+/// nothing. Where the name alone does not decide, the field that holds the struct comes first. A
+/// test in `api/schema` compares this list with the table of Go's structs.
 const POINTERS: &str = "
     accessMode activeDeadlineSeconds adminAccess allNodes allocateLoadBalancerNodePorts allowMultipleAllocations
     allowPrivilegeEscalation allowVolumeExpansion appProtocol attachRequired automountServiceAccountToken
@@ -47,8 +48,8 @@ const POINTERS: &str = "
     validations.reason webhooks.reinvocationPolicy webhooks.timeoutSeconds
 ";
 
-/// Structs that their owners hold in place: an empty one says nothing. Others (`emptyDir: {}`, a selector that selects
-/// everything) do.
+/// Structs that their owners hold in place: an empty one says nothing. Others (`emptyDir: {}`, a
+/// selector that selects everything) do.
 const IN_PLACE: &[&str] = &[
     "lastState",
     "metadata",
@@ -84,7 +85,8 @@ pub fn same(a: &Value, b: &Value) -> bool {
     same_in("", a, b)
 }
 
-/// As [`same`], for two values of the field with this name, which may decide what an empty value in them says.
+/// As [`same`], for two values of the field with this name, which may decide what an empty value in
+/// them says.
 pub fn same_in(field: &str, a: &Value, b: &Value) -> bool {
     match (a, b) {
         (Value::Object(one), Value::Object(other))
@@ -129,7 +131,8 @@ fn holds_amounts(field: &str) -> bool {
     )
 }
 
-/// The name by which a field is looked up in the tables: its own, unless that means something else under this owner.
+/// The name by which a field is looked up in the tables: its own, unless that means something else
+/// under this owner.
 fn alias<'a>(owner: &'a str, name: &'a str) -> &'a str {
     match (owner, name) {
         // The `csi` of a PersistentVolume has no pointers.
@@ -172,7 +175,8 @@ fn says_nothing(owner: &str, name: &str, value: &Value) -> bool {
     let is_zero = match value {
         Value::Null => return true,
         Value::Array(items) => return items.is_empty(),
-        // An empty `LabelSelector` selects everything. The maps of that name are never stored empty.
+        // An empty `LabelSelector` selects everything. The maps of that name are never stored
+        // empty.
         Value::Object(map) if MAPS.contains(&name) => return map.is_empty() && name != "selector",
         Value::Object(map) => {
             IN_PLACE.contains(&name)

@@ -13,7 +13,8 @@ pub const IMMUTABLE: &str = "field is immutable";
 /// Message of a number below nothing.
 pub const NEGATIVE: &str = "must be greater than or equal to 0";
 
-/// Findings that are kept, and their bytes: more than anybody reads. Each may repeat a value as large as the object.
+/// Findings that are kept, and their bytes: more than anybody reads. Each may repeat a value as
+/// large as the object.
 const CAUSES_MAX: usize = 1000;
 const BYTES_MAX: usize = 256 << 10;
 
@@ -146,8 +147,8 @@ impl Findings {
         }
     }
 
-    /// `Unsupported value: "x": supported values: "A", "B"`. In Kubernetes some lists are sorted and some are not: give
-    /// them in its order.
+    /// `Unsupported value: "x": supported values: "A", "B"`. In Kubernetes some lists are sorted
+    /// and some are not: give them in its order.
     pub fn unsupported<'v>(
         &mut self,
         at: Path<'_>,
@@ -235,8 +236,8 @@ impl Findings {
         }
     }
 
-    /// The field may not change, and what it was to become is not shown: so Kubernetes words it where its declarative
-    /// validation has taken over.
+    /// The field may not change, and what it was to become is not shown: so Kubernetes words it
+    /// where its declarative validation has taken over.
     pub fn immutable_unshown(&mut self, at: Path<'_>, new: &Value, old: &Value) {
         if !same_in(at.last_field(), new, old) {
             self.invalid(at, &Value::Null, IMMUTABLE);

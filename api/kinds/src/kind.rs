@@ -9,8 +9,9 @@ use crate::features::{FeatureGates, Gate};
 use crate::names::NameRule;
 use crate::{Cause, Causes};
 
-/// A kind in one version. A built-in one is a `pub static` in a file of its own, listed in [`crate::registry`]; a custom one comes
-/// from [`crate::apiextensions::Crd`]. Kinds are told apart by address ([`Kind::is`]): a custom kind may be called `Service` too.
+/// A kind in one version. A built-in one is a `pub static` in a file of its own, listed in
+/// [`crate::registry`]; a custom one comes from [`crate::apiextensions::Crd`]. Kinds are told apart
+/// by address ([`Kind::is`]): a custom kind may be called `Service` too.
 #[derive(Debug)]
 pub struct Kind {
     /// API group; empty for the core group.
@@ -37,8 +38,8 @@ pub struct Kind {
     pub verbs: &'static [&'static str],
     /// Behaviour at create and update.
     pub strategy: Strategy,
-    /// What the first column of the table, Name, shows; `None` where the table has no such column (Events). See
-    /// [`Kind::table_columns`].
+    /// What the first column of the table, Name, shows; `None` where the table has no such column
+    /// (Events). See [`Kind::table_columns`].
     pub name_cell: Option<fn(object: &Value) -> String>,
     /// The other columns of the table, with those of `-o wide`.
     pub columns: &'static [Column],
@@ -54,10 +55,11 @@ pub struct Kind {
     pub returns_deleted: bool,
     /// Whether values are encrypted in every file (Secrets).
     pub sealed: bool,
-    /// For another version, or another group's form, of objects that are stored as some other kind (events.k8s.io Events are
-    /// core Events). See [`crate::version`].
+    /// For another version, or another group's form, of objects that are stored as some other kind
+    /// (events.k8s.io Events are core Events). See [`crate::version`].
     pub stored_as: Option<Conversion>,
-    /// Set for the kinds of CustomResourceDefinitions. These have their names here, and schema, rules and columns in `api/crd`.
+    /// Set for the kinds of CustomResourceDefinitions. These have their names here, and schema,
+    /// rules and columns in `api/crd`.
     pub custom: Option<CustomNames>,
 }
 
@@ -70,7 +72,8 @@ pub struct CustomNames {
     pub selectable: &'static [&'static str],
 }
 
-/// How the objects of a kind become those of the kind that they are stored as, and back. Neither loses anything.
+/// How the objects of a kind become those of the kind that they are stored as, and back. Neither
+/// loses anything.
 #[derive(Clone, Copy, Debug)]
 pub struct Conversion {
     /// The kind under whose keys, and in whose form, objects are stored.
@@ -102,18 +105,21 @@ pub enum Scope {
 pub struct Subresource {
     /// `status`
     pub name: &'static str,
-    /// Kind of what it takes and returns: `Pod` for `pods/status`, `Binding` for `pods/binding`, `Scale` for `…/scale`.
+    /// Kind of what it takes and returns: `Pod` for `pods/status`, `Binding` for `pods/binding`,
+    /// `Scale` for `…/scale`.
     pub kind: &'static str,
-    /// Group and version of that kind when they differ from the parent's: (`autoscaling`, `v1`) for Scale.
+    /// Group and version of that kind when they differ from the parent's: (`autoscaling`, `v1`) for
+    /// Scale.
     pub group_version: Option<(&'static str, &'static str)>,
     /// `get`, `patch`, `update`, `create`
     pub verbs: &'static [&'static str],
 }
 
-/// What happens to an object of the kind on its way in, in Kubernetes' order: `default`, mutating admission, `default`
-/// again, then `prepare_…`, then validation. Before `prepare_create` the metadata has its name, uid and
-/// creationTimestamp; before `prepare_update` and `prepare_status` the server's own metadata (uid, timestamps,
-/// generation) is that of the old object. Each function is pure and total.
+/// What happens to an object of the kind on its way in, in Kubernetes' order: `default`, mutating
+/// admission, `default` again, then `prepare_…`, then validation. Before `prepare_create` the
+/// metadata has its name, uid and creationTimestamp; before `prepare_update` and `prepare_status`
+/// the server's own metadata (uid, timestamps, generation) is that of the old object. Each function
+/// is pure and total.
 #[derive(Clone, Copy, Debug)]
 pub struct Strategy {
     /// Fills in defaults (Kubernetes' `SetDefaults_*`). Idempotent.
@@ -122,17 +128,21 @@ pub struct Strategy {
     pub gates_of_defaults: &'static [Gate],
     /// The gate without which `prepare_…` has no say in `metadata.generation`.
     pub gate_of_generation: Option<Gate>,
-    /// Before `prepare_…`, of any subresource: drops the fields whose gates are off, unless the old object uses them.
+    /// Before `prepare_…`, of any subresource: drops the fields whose gates are off, unless the old
+    /// object uses them.
     pub drop_disabled: fn(new: &mut Value, old: Option<&Value>, gates: &FeatureGates),
     /// Findings that depend on gates, about a create or an update through the main resource.
     pub validate_gated: fn(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes,
     /// Before a create is validated: drop status, set `metadata.generation` …
     pub prepare_create: fn(&mut Value),
-    /// Before an update through the main resource: keep the old status, bump `metadata.generation` when the spec changed …
+    /// Before an update through the main resource: keep the old status, bump `metadata.generation`
+    /// when the spec changed …
     pub prepare_update: fn(new: &mut Value, old: &Value),
-    /// Before an update through `/status`: keep everything but status and metadata (and what Kubernetes lets through).
+    /// Before an update through `/status`: keep everything but status and metadata (and what
+    /// Kubernetes lets through).
     pub prepare_status: fn(new: &mut Value, old: &Value),
-    /// Findings about a new object (and about the new form at each update); object metadata is validated generically.
+    /// Findings about a new object (and about the new form at each update); object metadata is
+    /// validated generically.
     pub validate: fn(&Value) -> Causes,
     /// Further findings about an update: immutable fields and the like.
     pub validate_update: fn(new: &Value, old: &Value) -> Causes,
@@ -142,7 +152,8 @@ pub struct Strategy {
     pub validate_status: fn(new: &Value, old: &Value) -> Causes,
     /// Of the findings about a refused object, those that Kubernetes names. See [`Kind::reported`].
     pub select_causes: fn(all: &[Cause], new: &Value, old: Option<&Value>) -> Causes,
-    /// What is dubious about a new object, or about an update, that is accepted. Not asked for the writes of controllers.
+    /// What is dubious about a new object, or about an update, that is accepted. Not asked for the
+    /// writes of controllers.
     pub warnings: fn(new: &Value, old: Option<&Value>) -> Vec<String>,
     /// What is dubious about an update through `/status`.
     pub status_warnings: fn(&Value) -> Vec<String>,
@@ -156,7 +167,8 @@ pub struct Strategy {
     pub orphans_dependents: bool,
     /// Why the object of a name may not be deleted, whoever asks; `None` for all others.
     pub delete_refusal: fn(name: &str) -> Option<&'static str>,
-    /// The default grace of a delete in seconds: 30 for pods (read from the object there), `None` for kinds without grace.
+    /// The default grace of a delete in seconds: 30 for pods (read from the object there), `None`
+    /// for kinds without grace.
     pub grace_period_s: fn(&Value) -> Option<i64>,
 }
 
@@ -202,7 +214,8 @@ impl Strategy {
         grace_period_s: |_| None,
     };
 
-    /// A kind with a spec whose changes bump the generation, and a status written through `/status` alone.
+    /// A kind with a spec whose changes bump the generation, and a status written through `/status`
+    /// alone.
     pub const SPEC_AND_STATUS: Self = Self {
         prepare_create: |new| {
             set_status(new, json!({}));
@@ -414,8 +427,9 @@ impl Kind {
         self.scope == Scope::Namespaced
     }
 
-    /// The causes of a refusal. Kubernetes skips some checks after others have failed. Here all of them run, so that a stored
-    /// fault hides no new one, and the list is cut afterwards, but never to nothing.
+    /// The causes of a refusal. Kubernetes skips some checks after others have failed. Here all of
+    /// them run, so that a stored fault hides no new one, and the list is cut afterwards, but never
+    /// to nothing.
     pub fn reported(&self, all: Causes, new: &Value, old: Option<&Value>) -> Causes {
         let selected = (self.strategy.select_causes)(&all, new, old);
         if selected.is_empty() { all } else { selected }
@@ -427,7 +441,8 @@ impl Kind {
         self.name_cell.map(|_| &NAME).into_iter().chain(self.columns)
     }
 
-    /// The cells of an object, one per column of [`Kind::table_columns`]; `now` in microseconds since the epoch.
+    /// The cells of an object, one per column of [`Kind::table_columns`]; `now` in microseconds
+    /// since the epoch.
     pub fn table_cells(&self, object: &Value, now_us: i64) -> Vec<Cell> {
         let mut cells: Vec<Cell> =
             self.name_cell.map(|show| show(object).into()).into_iter().collect();
@@ -440,8 +455,8 @@ impl Kind {
         self.stored_as.as_ref().map_or(self, |conversion| conversion.storage)
     }
 
-    /// The prefix of all keys of the kind: `/registry/<group>/<plural>/`, the core group written `core`; that of the kind
-    /// it is stored as, if any.
+    /// The prefix of all keys of the kind: `/registry/<group>/<plural>/`, the core group written
+    /// `core`; that of the kind it is stored as, if any.
     pub fn key_prefix(&self) -> String {
         if let Some(conversion) = &self.stored_as {
             return conversion.storage.key_prefix();

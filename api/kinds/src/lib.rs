@@ -1,10 +1,11 @@
-//! The built-in kinds, one file a kind or family and one row each in [`registry`]: names, scope, subresources,
-//! defaulting, validation, update rules, table columns. Discovery, routes, storage keys, watches and tables derive from
-//! them.
+//! The built-in kinds, one file a kind or family and one row each in [`registry`]: names, scope,
+//! subresources, defaulting, validation, update rules, table columns. Discovery, routes, storage
+//! keys, watches and tables derive from them.
 //!
-//! Pure. Objects are `api_json::Value`s that the schema engine has already checked for shape and pruned: functions here
-//! may rely on field types, not on the presence of fields. What Kubernetes' types make of an object on its way in and out
-//! beyond defaults (canonical quantities) happens in [`Strategy::default`]; what they make equal says [`equality`].
+//! Pure. Objects are `api_json::Value`s that the schema engine has already checked for shape and
+//! pruned: functions here may rely on field types, not on the presence of fields. What Kubernetes'
+//! types make of an object on its way in and out beyond defaults (canonical quantities) happens in
+//! [`Strategy::default`]; what they make equal says [`equality`].
 
 pub mod access_review;
 pub mod admission_registration;

@@ -1,4 +1,5 @@
-//! Validation of `metadata`, the same for all kinds (`ValidateObjectMeta` and `ValidateObjectMetaUpdate`).
+//! Validation of `metadata`, the same for all kinds (`ValidateObjectMeta` and
+//! `ValidateObjectMetaUpdate`).
 
 use std::collections::BTreeSet;
 
@@ -51,7 +52,8 @@ pub fn deduplicate_owners(object: &mut Value, is_after_admission: bool) -> Optio
     })
 }
 
-/// Findings about the metadata of an object, its name already generated. The name is judged by the kind's rule.
+/// Findings about the metadata of an object, its name already generated. The name is judged by the
+/// kind's rule.
 pub fn validate(kind: &Kind, object: &Value) -> Causes {
     findings_of::<PartialObjectMetadata>(object, |object, findings| {
         let metadata = object.field(PartialObjectMetadata::METADATA);
@@ -107,7 +109,8 @@ pub fn validate_update(new: &Value, old: &Value) -> Causes {
     })
 }
 
-/// For kinds whose name follows from their spec. As in Kubernetes, the rule is applied to a `generateName` too.
+/// For kinds whose name follows from their spec. As in Kubernetes, the rule is applied to a
+/// `generateName` too.
 pub(crate) fn require_name(object: &Value, wanted: &str, message: &str, findings: &mut Findings) {
     let metadata = Cursor::top(object, PartialObjectMetadata::METADATA);
     for name in [ObjectMeta::GENERATE_NAME, ObjectMeta::NAME].map(|name| metadata.field(name)) {

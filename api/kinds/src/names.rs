@@ -1,5 +1,6 @@
-//! Validation of names, ports and addresses, with the messages of `k8s.io/apimachinery/pkg/util/validation`. Each
-//! function returns its messages, none for a valid name.
+//! Validation of names, ports and addresses, with the messages of
+//! `k8s.io/apimachinery/pkg/util/validation`. Each function returns its messages, none for a valid
+//! name.
 
 use std::net::IpAddr;
 

@@ -6,8 +6,8 @@ use std::fmt;
 use api_json::Value;
 use api_types::{Field, ListOf, View};
 
-/// A place in an object: `spec.containers[0].resources.limits[cpu]`. A chain on the stack, so that naming a place costs
-/// nothing until a finding is made there.
+/// A place in an object: `spec.containers[0].resources.limits[cpu]`. A chain on the stack, so that
+/// naming a place costs nothing until a finding is made there.
 #[derive(Clone, Copy, Debug)]
 pub struct Path<'a> {
     parent: Option<&'a Path<'a>>,
@@ -74,7 +74,8 @@ impl fmt::Display for Path<'_> {
     }
 }
 
-/// What a path shows of a key: every finding below a key repeats it. Valid keys of built-in kinds have 317 bytes at most.
+/// What a path shows of a key: every finding below a key repeats it. Valid keys of built-in kinds
+/// have 317 bytes at most.
 pub fn shown_key(key: &str) -> &str {
     &key[..key.floor_char_boundary(512)]
 }

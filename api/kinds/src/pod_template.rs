@@ -57,8 +57,9 @@ pub(crate) fn validate_restarts(
     }
 }
 
-/// Findings about a selector and the template whose pods it must select. The workload is named as in
-/// `empty selector is invalid for deployment`. Returns whether the selector can be read: Kubernetes looks at the template only then.
+/// Findings about a selector and the template whose pods it must select. The workload is named as
+/// in `empty selector is invalid for deployment`. Returns whether the selector can be read:
+/// Kubernetes looks at the template only then.
 pub(crate) fn validate_selector(
     wanted: Cursor<'_, LabelSelector>,
     template: Cursor<'_, PodTemplateSpec>,
@@ -81,7 +82,8 @@ pub(crate) fn validate_selector(
     is_readable
 }
 
-/// Findings about the form of a selector and, if that is valid, about the labels of the template. Returns whether it is.
+/// Findings about the form of a selector and, if that is valid, about the labels of the template.
+/// Returns whether it is.
 pub(crate) fn validate_readable_selector(
     wanted: Cursor<'_, LabelSelector>,
     template: Cursor<'_, PodTemplateSpec>,

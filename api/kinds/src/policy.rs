@@ -1,4 +1,5 @@
-//! PodDisruptionBudget (policy/v1), and Eviction, which `pods/eviction` takes and nothing is stored under.
+//! PodDisruptionBudget (policy/v1), and Eviction, which `pods/eviction` takes and nothing is stored
+//! under.
 
 use api_json::Value;
 use api_types::policy::{

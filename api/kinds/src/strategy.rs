@@ -51,7 +51,8 @@ pub(crate) fn keep_metadata(new: &mut Value, old: &Value) {
     }
 }
 
-/// Bumps the generation when a field has changed, for kinds that have no spec or begin without a generation.
+/// Bumps the generation when a field has changed, for kinds that have no spec or begin without a
+/// generation.
 pub(crate) fn bump_generation_by<K: View, T>(field: Field<K, T>, new: &mut Value, old: &Value) {
     if !same_in(field.name(), K::of(new).json_at(field), K::of(old).json_at(field)) {
         set_generation(

@@ -1,12 +1,13 @@
-//! Kinds that are served in several versions. Objects are stored in one of them; every other version is a file with two
-//! pure conversions, to the stored version and back. Its defaults, rules and columns are those of the stored version,
-//! applied to the converted object.
+//! Kinds that are served in several versions. Objects are stored in one of them; every other
+//! version is a file with two pure conversions, to the stored version and back. Its defaults, rules
+//! and columns are those of the stored version, applied to the converted object.
 
 use api_json::Value;
 
 use crate::{Causes, Cell, Conversion, Kind, Strategy};
 
-/// A version of a kind that is not the stored one. What neither function changes is the same in both versions.
+/// A version of a kind that is not the stored one. What neither function changes is the same in
+/// both versions.
 pub trait Version: 'static {
     /// The stored version.
     fn stored() -> &'static Kind;
@@ -14,8 +15,8 @@ pub trait Version: 'static {
     /// From this version to the stored one. Total: anything that fits the schema may come.
     fn to_stored(object: &mut Value);
 
-    /// From the stored version to this one. What this one has no fields for goes into annotations, so that nothing is lost on
-    /// the way back.
+    /// From the stored version to this one. What this one has no fields for goes into annotations,
+    /// so that nothing is lost on the way back.
     fn from_stored(object: &mut Value);
 }
 
@@ -78,8 +79,8 @@ fn judge<V: Version>(new: &Value, old: &Value, judge: fn(&Value, &Value) -> Caus
     judge(&converted::<V>(new), &converted::<V>(old))
 }
 
-/// Sorts names of versions as discovery does, the preferred one first: `v2`, `v1`, `v1beta2`, `v1beta1`, `v1alpha1`, and then names
-/// of other forms by the alphabet.
+/// Sorts names of versions as discovery does, the preferred one first: `v2`, `v1`, `v1beta2`,
+/// `v1beta1`, `v1alpha1`, and then names of other forms by the alphabet.
 pub fn priority(name: &str) -> impl Ord + use<> {
     let rank = || {
         let rest = name.strip_prefix('v')?;

@@ -1,5 +1,5 @@
-//! Warnings that several kinds share, in Kubernetes' words. Each kind has its own beside its validation
-//! ([`crate::Strategy::warnings`]).
+//! Warnings that several kinds share, in Kubernetes' words. Each kind has its own beside its
+//! validation ([`crate::Strategy::warnings`]).
 
 use std::net::IpAddr;
 
@@ -108,7 +108,8 @@ impl Warnings {
         }
     }
 
-    /// Labels of nodes that a term selects by. Values count only where a wrong one selects nothing instead of being refused.
+    /// Labels of nodes that a term selects by. Values count only where a wrong one selects nothing
+    /// instead of being refused.
     pub(crate) fn node_selector_term(
         &mut self,
         term: Cursor<'_, NodeSelectorTerm>,
@@ -205,8 +206,8 @@ impl Warnings {
     }
 }
 
-/// An address, and whether all programs read it as the same one: zeros before IPv4 numbers are octal to some, and IPv4 in IPv6
-/// is either to others.
+/// An address, and whether all programs read it as the same one: zeros before IPv4 numbers are
+/// octal to some, and IPv4 in IPv6 is either to others.
 pub(crate) fn read_ip(value: &str) -> Option<(IpAddr, bool)> {
     match value.parse::<IpAddr>() {
         Ok(IpAddr::V6(v6)) => {

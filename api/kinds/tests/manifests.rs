@@ -70,7 +70,8 @@ fn check(text: &str) {
                 .chain((kind.strategy.validate_update)(&new, &object))
                 .map(|cause| json!(cause.to_string()))
                 .collect();
-            // A Job's labels and selector, and a pod's account, are the server's: clients patch around them.
+            // A Job's labels and selector, and a pod's account, are the server's: clients patch
+            // around them.
             if !matches!(kind.kind, "Job" | "Pod") {
                 assert_eq!(found, Vec::<Value>::new(), "{name}");
                 assert_eq!(
@@ -143,7 +144,8 @@ fn what_extends_a_cluster() {
     check(include_str!("manifests/extensions.yaml"));
 }
 
-/// Changes that both refuse, but under another path: kube-apiserver 1.34 swaps or doubles a name, or is more or less exact.
+/// Changes that both refuse, but under another path: kube-apiserver 1.34 swaps or doubles a name,
+/// or is more or less exact.
 const OTHER_PATH: &[&str] = &[
     "/clientConfig/service/name",
     "/clientConfig/service/namespace",
@@ -158,7 +160,8 @@ const OTHER_PATH: &[&str] = &[
     "/spec/devices",
 ];
 
-/// A line of `mutations.jsonl` is `[kind, JSON pointer, new value, fields]`: the fields for which kube-apiserver 1.34 refuses that change.
+/// A line of `mutations.jsonl` is `[kind, JSON pointer, new value, fields]`: the fields for which
+/// kube-apiserver 1.34 refuses that change.
 #[test]
 fn spoilt_manifests_are_refused_for_the_same_fields() {
     let manifests = documents(include_str!("manifests/extensions.yaml"));

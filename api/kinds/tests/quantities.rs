@@ -1,4 +1,5 @@
-//! Quantities against `quantities.txt`, which says what Kubernetes makes of many texts; and the laws of their arithmetic.
+//! Quantities against `quantities.txt`, which says what Kubernetes makes of many texts; and the
+//! laws of their arithmetic.
 
 use api_json::json;
 use api_kinds::quantity::{Quantity, QuantityError, canonical, canonicalize_list};

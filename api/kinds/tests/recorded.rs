@@ -1,6 +1,6 @@
-//! What a kube-apiserver 1.37.2 made of objects and of changes to them, sound and unsound: the same defaults, generations
-//! and findings, word for word, here. `recorded.json` holds bases, the changes made to each, and the answers; where ours
-//! differ on purpose, [`DIFFERENT`] says why.
+//! What a kube-apiserver 1.37.2 made of objects and of changes to them, sound and unsound: the same
+//! defaults, generations and findings, word for word, here. `recorded.json` holds bases, the
+//! changes made to each, and the answers; where ours differ on purpose, [`DIFFERENT`] says why.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,8 @@ use api_kinds::equality::same;
 use api_kinds::networking::cidr::Family;
 use api_kinds::{Causes, FeatureGates, Kind, meta, registry};
 
-/// A message without what depends on how Go prints structs, and without differences that are for people only.
+/// A message without what depends on how Go prints structs, and without differences that are for
+/// people only.
 fn plain(message: &str) -> String {
     let start = ["Invalid value: ", "Duplicate value: ", "Unsupported value: "]
         .iter()

@@ -19,11 +19,14 @@ use super::routing::Routing;
 
 /// A master that does not finish TCP's and TLS's handshakes within this is passed over.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
-/// The same through a proxy, which adds round trips and a name lookup: Go's limit for a TLS handshake.
+/// The same through a proxy, which adds round trips and a name lookup: Go's limit for a TLS
+/// handshake.
 const PROXY_CONNECT_LIMIT: Duration = Duration::from_secs(10);
-/// A connection that is silent for so long is pinged, and closed when it stays silent for as long again.
+/// A connection that is silent for so long is pinged, and closed when it stays silent for as long
+/// again.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// Between two readiness probes while a request waits: longer than an election, and well within the period of a node's Lease.
+/// Between two readiness probes while a request waits: longer than an election, and well within the
+/// period of a node's Lease.
 const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The API servers, and the certificate to use.
@@ -68,15 +71,17 @@ impl Options {
 /// A connection to one master.
 pub(super) struct Connection {
     pub(super) sender: SendRequest<Full<Bytes>>,
-    /// Turns true when the master is found unready or dead, which ends the watches on this connection.
+    /// Turns true when the master is found unready or dead, which ends the watches on this
+    /// connection.
     pub(super) is_unready: watch::Sender<bool>,
     /// Keeps [`mark_when_dead`] running while there is no watch.
     _in_use: watch::Receiver<bool>,
 }
 
 impl Connection {
-    /// Probes the master while a request waits, and returns when it is not ready. A master of an earlier release that has no quorum
-    /// answers pings, holds requests for a minute, and keeps its watches open.
+    /// Probes the master while a request waits, and returns when it is not ready. A master of an
+    /// earlier release that has no quorum answers pings, holds requests for a minute, and keeps its
+    /// watches open.
     pub(super) async fn found_unready(&self) {
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;
@@ -122,7 +127,8 @@ pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
 pub(super) struct Dialer {
     pub(super) tls: Arc<ClientConfig>,
     pub(super) routing: Routing,
-    /// The endpoints that were last reported dead. A report applies only to the connections that exist by then.
+    /// The endpoints that were last reported dead. A report applies only to the connections that
+    /// exist by then.
     pub(super) dead: watch::Sender<Vec<String>>,
 }
 
@@ -153,7 +159,8 @@ pub(super) async fn connect(endpoint: &str, dialer: &Dialer) -> Result<Arc<Conne
     Ok(Arc::new(Connection { sender, is_unready, _in_use: in_use }))
 }
 
-/// Runs for as long as the [`Connection`] or one of its watches exists. A watch outlives it after a renewal.
+/// Runs for as long as the [`Connection`] or one of its watches exists. A watch outlives it after a
+/// renewal.
 async fn mark_when_dead(
     endpoint: String,
     mut dead: watch::Receiver<Vec<String>>,

@@ -1,6 +1,7 @@
 //! A small Kubernetes client for commands, nodes and masters: HTTP/2 over mutual TLS.
 //!
-//! One connection carries all requests. When it breaks, or its master has no quorum, they are sent again to the next master.
+//! One connection carries all requests. When it breaks, or its master has no quorum, they are sent
+//! again to the next master.
 
 mod connect;
 mod error;
@@ -34,7 +35,8 @@ use self::connect::{Connection, Dialer};
 use self::lineage::KnownClusters;
 use self::lineage_check::LineageCheck;
 
-/// How often a request is sent before the caller gets the error: with [`PAUSE`], for longer than an election takes.
+/// How often a request is sent before the caller gets the error: with [`PAUSE`], for longer than an
+/// election takes.
 const ATTEMPTS: usize = 10;
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -47,7 +49,8 @@ pub struct Client {
     inner: Arc<Inner>,
 }
 
-/// Gets the method of a request, the status of its answer if there was one, and the time until then.
+/// Gets the method of a request, the status of its answer if there was one, and the time until
+/// then.
 pub type Observer = fn(&str, Option<u16>, Duration);
 
 struct Inner {
@@ -100,12 +103,14 @@ impl Client {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// Tells `observer` of each further request of this client and its clones. The first observer stays.
+    /// Tells `observer` of each further request of this client and its clones. The first observer
+    /// stays.
     pub fn observe(&self, observer: Observer) {
         self.inner.observer.get_or_init(|| observer);
     }
 
-    /// Keeps this client and its clones to one cluster, by the rules of [`lineage`]. Call it before the first request.
+    /// Keeps this client and its clones to one cluster, by the rules of [`lineage`]. Call it before
+    /// the first request.
     pub fn follow_lineage(&self, known: KnownClusters, save: SaveClusters) {
         self.inner.lineage.get_or_init(|| {
             Arc::new(LineageCheck::new(known, save, self.inner.cluster_changes.clone()))
@@ -116,7 +121,8 @@ impl Client {
         *self.inner.cluster_changes.borrow()
     }
 
-    /// Names the masters that are tried when none of the configured ones serves. They come last, for they may be out of reach.
+    /// Names the masters that are tried when none of the configured ones serves. They come last,
+    /// for they may be out of reach.
     pub fn set_fallbacks(&self, masters: Vec<String>) {
         self.inner.fallbacks.send_if_modified(|known| std::mem::replace(known, masters) != *known);
     }
@@ -126,7 +132,8 @@ impl Client {
         self.inner.fallbacks.subscribe()
     }
 
-    /// Ends the watches at these masters, and sends further requests to another. Pings need up to 10 s to notice a dead machine.
+    /// Ends the watches at these masters, and sends further requests to another. Pings need up to
+    /// 10 s to notice a dead machine.
     pub fn report_dead(&self, masters: Vec<String>) {
         self.inner.dialer.lock().dead.send_replace(masters);
     }
@@ -145,7 +152,8 @@ impl Client {
         Ok(())
     }
 
-    /// Changes with each [`Client::renew`]. An upgraded connection keeps its certificate, and ends when that expires.
+    /// Changes with each [`Client::renew`]. An upgraded connection keeps its certificate, and ends
+    /// when that expires.
     pub fn renewals(&self) -> watch_channel::Receiver<()> {
         self.inner.renewals.subscribe()
     }
@@ -169,7 +177,8 @@ impl Client {
     /// POST.
     ///
     /// # Errors
-    /// As [`Client::get`]. After a broken connection the object may exist: AlreadyExists can mean success.
+    /// As [`Client::get`]. After a broken connection the object may exist: AlreadyExists can mean
+    /// success.
     pub async fn create(&self, path: &str, object: &Value) -> Result<Value, Error> {
         self.call(Method::POST, path, JSON, object.to_string().into()).await
     }
@@ -292,8 +301,8 @@ impl Client {
         outcome
     }
 
-    /// Sends a request over the connection at hand, and over new ones while it breaks. Boxed, so that hyper's client is compiled
-    /// here and not again in every crate that polls a call.
+    /// Sends a request over the connection at hand, and over new ones while it breaks. Boxed, so
+    /// that hyper's client is compiled here and not again in every crate that polls a call.
     fn exchange<'a>(
         &'a self,
         method: Method,
@@ -405,8 +414,9 @@ impl Client {
         Err(last)
     }
 
-    /// Gives up a connection on which a request has failed. Requests that fail together advance by one master, or they could go all
-    /// the way round. An unready master is left by the next call of [`Client::connection`].
+    /// Gives up a connection on which a request has failed. Requests that fail together advance by
+    /// one master, or they could go all the way round. An unready master is left by the next call
+    /// of [`Client::connection`].
     async fn leave(&self, failed: &Arc<Connection>) {
         let mut connection = self.inner.connection.lock().await;
         if connection

@@ -1,4 +1,5 @@
-//! Which cluster a node belongs to, when several have its CA. The decision is pure; `docs/operate/lineage.md` explains it.
+//! Which cluster a node belongs to, when several have its CA. The decision is pure;
+//! `docs/operate/lineage.md` explains it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -8,8 +9,8 @@ use serde::{Deserialize, Serialize};
 /// GET returns a master's [`LineageReport`]. POST tells the master of another cluster's.
 pub const PATH: &str = "/trireme/lineage";
 
-/// How long its cluster must not have served before a node leaves it: longer than an election or a master's restart, and
-/// well below the time after which a Node is NotReady.
+/// How long its cluster must not have served before a node leaves it: longer than an election or a
+/// master's restart, and well below the time after which a Node is NotReady.
 const OUTAGE_MIN: Duration = Duration::from_secs(10);
 
 /// What a master says about its cluster.
@@ -20,7 +21,8 @@ pub struct LineageReport {
     pub id: Option<String>,
     /// The clusters that it was restored or recovered from, its parent first.
     pub ancestors: Vec<String>,
-    /// Whether it began empty, and so replaces no cluster. A restored one may know no ancestors either. False up to 0.4.0.
+    /// Whether it began empty, and so replaces no cluster. A restored one may know no ancestors
+    /// either. False up to 0.4.0.
     pub founded: bool,
     /// Whether this master serves.
     pub ready: bool,
@@ -54,7 +56,8 @@ pub(crate) enum ClusterChoice {
 }
 
 impl KnownClusters {
-    /// Decides about a master. `outage` is for how long no master of the node's own cluster has served.
+    /// Decides about a master. `outage` is for how long no master of the node's own cluster has
+    /// served.
     pub(crate) fn choose(&self, master: &LineageReport, outage: Duration) -> ClusterChoice {
         let Some(id) = &master.id else { return ClusterChoice::Use };
         match &self.own {
@@ -93,7 +96,8 @@ mod tests {
     use super::ClusterChoice::{Adopt, Refuse, Stay, Use};
     use super::*;
 
-    /// Each letter is an id: the cluster's, then those of its ancestors. `a`, `e` and `f` began empty.
+    /// Each letter is an id: the cluster's, then those of its ancestors. `a`, `e` and `f` began
+    /// empty.
     fn master(letters: &str, ready: bool) -> LineageReport {
         let mut ids = letters.chars().map(String::from);
         LineageReport {

@@ -1,4 +1,5 @@
-//! The lineage check of a node's client: every new connection asks for the master's lineage before it carries a request.
+//! The lineage check of a node's client: every new connection asks for the master's lineage before
+//! it carries a request.
 //!
 //! The check is per connection, because an address may lead to another cluster at any time.
 
@@ -19,7 +20,8 @@ use crate::lineage::{ClusterChoice, KnownClusters, LineageReport, PATH};
 
 /// A master answers from memory. One that takes longer is catching up, and is passed over.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
-/// How often a master that is unready or has no lineage is asked again: a few times before a node may change cluster.
+/// How often a master that is unready or has no lineage is asked again: a few times before a node
+/// may change cluster.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Stores what a node remembers. It may block.
@@ -43,7 +45,8 @@ impl LineageCheck {
         Self { known: Mutex::new(known), save, searching_since: Mutex::default(), changes }
     }
 
-    /// Connects to a master that the node may use. `all` are the addresses at which its own cluster may be.
+    /// Connects to a master that the node may use. `all` are the addresses at which its own cluster
+    /// may be.
     pub(crate) async fn connect(
         self: &Arc<Self>,
         endpoint: &str,
@@ -90,7 +93,8 @@ impl LineageCheck {
         Ok(connection)
     }
 
-    /// Fails if the master at this address belongs to another cluster. It never changes the node's cluster.
+    /// Fails if the master at this address belongs to another cluster. It never changes the node's
+    /// cluster.
     pub(crate) async fn verify(&self, endpoint: &str, dialer: &Dialer) -> Result<(), Error> {
         let master = fetch(&*connect::connect(endpoint, dialer).await?).await?.unwrap_or_default();
         match self.choose(&master, Duration::ZERO) {
@@ -103,7 +107,8 @@ impl LineageCheck {
         self.known.lock().choose(master, outage)
     }
 
-    /// Ends the search if the master in use serves. Returns whether it also has a lineage, so that nothing is left to learn.
+    /// Ends the search if the master in use serves. Returns whether it also has a lineage, so that
+    /// nothing is left to learn.
     fn note_service(&self, master: &LineageReport) -> bool {
         if master.ready {
             *self.searching_since.lock() = None;
@@ -146,7 +151,8 @@ impl LineageCheck {
         let _ = tokio::task::spawn_blocking(move || save(&known)).await;
     }
 
-    /// Asks the master of a connection until it serves and has a lineage. If that is not the node's, the client connects again.
+    /// Asks the master of a connection until it serves and has a lineage. If that is not the
+    /// node's, the client connects again.
     async fn recheck(self: Arc<Self>, connection: Weak<Connection>) {
         loop {
             sleep(RECHECK_INTERVAL).await;

@@ -94,7 +94,8 @@ impl Cursor {
         }
     }
 
-    /// Forgets the version after a refusal that may be about it, such as 410 or "too large resource version".
+    /// Forgets the version after a refusal that may be about it, such as 410 or "too large resource
+    /// version".
     fn recover(&mut self, error: &Error) {
         if is_busy(error.code().into()) {
             return tracing::debug!(path = self.path, %error, "cannot watch");
@@ -105,7 +106,8 @@ impl Cursor {
         }
     }
 
-    /// Forgets the version if the client has changed cluster: two restores of one backup use the same versions for different states.
+    /// Forgets the version if the client has changed cluster: two restores of one backup use the
+    /// same versions for different states.
     fn forget_other_cluster(&mut self) -> bool {
         let has_changed = self.cluster_changes != self.client.cluster_changes();
         if has_changed {
@@ -119,7 +121,8 @@ impl Cursor {
         format!("{}{separator}{query}", self.path)
     }
 
-    /// Lists the collection in pages. The version is set only with the last page, so a failed list starts again.
+    /// Lists the collection in pages. The version is set only with the last page, so a failed list
+    /// starts again.
     async fn list(&mut self) -> Result<Vec<Value>, Error> {
         let first = self.path_with(&format!("limit={PAGE_SIZE}"));
         let mut page = self.client.get(&first).await?;
@@ -179,7 +182,8 @@ impl Cursor {
 
 fn items_of(list: &Value) -> Vec<Value> {
     let mut items = list["items"].as_array().map(|items| items.to_vec()).unwrap_or_default();
-    // Items of built-in kinds do not say their type. With it, an object is the same in a list and in an event.
+    // Items of built-in kinds do not say their type. With it, an object is the same in a list and
+    // in an event.
     if let Some(kind) = list["kind"].as_str().and_then(|kind| kind.strip_suffix("List")) {
         for item in items.iter_mut().filter(|item| item.is_object() && item["kind"].is_null()) {
             item["kind"] = kind.into();

@@ -1,4 +1,5 @@
-//! The routing of connections to masters: a kubeconfig's `tls-server-name` and `proxy-url`, and `HTTPS_PROXY`.
+//! The routing of connections to masters: a kubeconfig's `tls-server-name` and `proxy-url`, and
+//! `HTTPS_PROXY`.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ pub struct Routing {
     pub server_name: Option<String>,
     /// An `http://`, `https://` or `socks5://` proxy to connect through.
     pub proxy_url: Option<String>,
-    /// Whether `HTTPS_PROXY` is tried for a master that is not reached directly. Masters and agents never do.
+    /// Whether `HTTPS_PROXY` is tried for a master that is not reached directly. Masters and agents
+    /// never do.
     pub uses_environment_proxy: bool,
 }
 

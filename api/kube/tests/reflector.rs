@@ -30,7 +30,8 @@ const FIRST_PAGE: &str = "/api/v1/pods?limit=500";
 type Chunk = io::Result<Frame<Bytes>>;
 type Call = (String, oneshot::Sender<Response<StreamBody<UnboundedReceiverStream<Chunk>>>>);
 
-/// A server of HTTP/2 that hands every request to the test. Dropped, it closes its port and its connections.
+/// A server of HTTP/2 that hands every request to the test. Dropped, it closes its port and its
+/// connections.
 struct Master {
     address: String,
     cert_pem: String,

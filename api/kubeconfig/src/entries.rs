@@ -214,7 +214,8 @@ impl Content {
         Ok(decode(&bytes))
     }
 
-    /// The same field, with a relative path starting at the working directory instead of the kubeconfig's.
+    /// The same field, with a relative path starting at the working directory instead of the
+    /// kubeconfig's.
     pub fn in_working_directory(&self) -> Self {
         Self { kubeconfig: PathBuf::new(), ..self.clone() }
     }

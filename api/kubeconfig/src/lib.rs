@@ -1,7 +1,8 @@
 //! The kubeconfig reader: typed contexts, clusters and users, from one file or a `KUBECONFIG` list.
 //!
-//! Entries are read on demand, so a fault in an unused one does no harm. The caller supplies the YAML parser, because Kubernetes'
-//! dialect is in `api/schema`, which users of the client library should not have to compile.
+//! Entries are read on demand, so a fault in an unused one does no harm. The caller supplies the
+//! YAML parser, because Kubernetes' dialect is in `api/schema`, which users of the client library
+//! should not have to compile.
 
 mod entries;
 mod error;
@@ -24,7 +25,8 @@ pub struct Kubeconfig {
 }
 
 impl Kubeconfig {
-    /// Reads a file, or several separated by `:`. Missing files are skipped, unless all are missing.
+    /// Reads a file, or several separated by `:`. Missing files are skipped, unless all are
+    /// missing.
     pub fn read<E: ToString>(
         list: &Path,
         parse: impl Fn(&[u8]) -> Result<Value, E>,

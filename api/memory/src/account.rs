@@ -15,7 +15,8 @@ use crate::{Pool, Stage, Tenant};
 pub const STREAM_BYTES: usize = 16 << 10;
 /// How often a wait for readers is reported: as often as the pool is relieved.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
-/// The longest wait before a refusal: as for a seat of flow control, and longer than a stalled client keeps its memory.
+/// The longest wait before a refusal: as for a seat of flow control, and longer than a stalled
+/// client keeps its memory.
 const WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Why a request gets no memory.
@@ -118,7 +119,8 @@ impl Account {
         self.pool().refuse()
     }
 
-    /// Reserves for a request that can still be refused. It waits for at most half of the time to the deadline.
+    /// Reserves for a request that can still be refused. It waits for at most half of the time to
+    /// the deadline.
     ///
     /// # Errors
     /// When no room came free.
@@ -143,7 +145,8 @@ impl Account {
         self.pool().enqueue(self, stage, bytes).await.expect("a waiter stays until it is granted")
     }
 
-    /// Waits for something that unread responses can hold up, so that stalled clients are evicted meanwhile.
+    /// Waits for something that unread responses can hold up, so that stalled clients are evicted
+    /// meanwhile.
     pub async fn wait_for_readers<T>(&self, wanted: impl Future<Output = T>) -> T {
         let mut wanted = pin!(wanted);
         loop {
@@ -190,7 +193,8 @@ impl Reservation {
         }
         let before = connection.pool.usage[self.stage].fetch_add(change, SeqCst);
 
-        // Small releases add up first: a busy client must not pay for a scan of another's waiters with each request.
+        // Small releases add up first: a busy client must not pay for a scan of another's waiters
+        // with each request.
         if before.wrapping_add(change).div_ceil(SMALL_BYTES_MAX) < before.div_ceil(SMALL_BYTES_MAX)
         {
             connection.pool.grant();
@@ -211,8 +215,9 @@ impl Reservation {
         Ok(())
     }
 
-    /// Adds a value whose size is known only once it is made: `make` returns both. Without room the value is dropped, and made
-    /// again after the wait. A reservation that holds something already does not wait, because that could deadlock.
+    /// Adds a value whose size is known only once it is made: `make` returns both. Without room the
+    /// value is dropped, and made again after the wait. A reservation that holds something already
+    /// does not wait, because that could deadlock.
     ///
     /// # Errors
     /// When no room came free.

@@ -1,7 +1,9 @@
 //! Admission: a reservation is granted if one of three rules holds.
 //!
-//! 1. **Share.** A client may hold three quarters of what the others leave. A switch divides its buffer so, as dynamic thresholds.
-//! 2. **Reserve.** A stage that is nearly unused takes any size, so that requests cannot deadlock. Modest connections have a reserve too.
+//! 1. **Share.** A client may hold three quarters of what the others leave. A switch divides its
+//!    buffer so, as dynamic thresholds.
+//! 2. **Reserve.** A stage that is nearly unused takes any size, so that requests cannot deadlock.
+//!    Modest connections have a reserve too.
 //! 3. **Minimum.** A heartbeat always fits, and so does a body within its connection's equal part.
 //!
 //! Counters are read without a lock, so each thread can exceed a limit by one reservation.
@@ -9,12 +11,14 @@
 use crate::Account;
 use crate::usage::{SMALL_BYTES_MAX, Stage, Usage};
 
-/// What a tenant may hold of data and of work, however large the master is: forty bodies of the largest size.
+/// What a tenant may hold of data and of work, however large the master is: forty bodies of the
+/// largest size.
 const TENANT_BYTES_MAX: usize = 128 << 20;
 /// A node's heartbeat: the update of its status, with a long list of images.
 const NODE_BYTES_MIN: usize = 512 << 10;
 
-/// Three quarters of what the others leave of a capacity, when all together hold `used` and this client holds `own`.
+/// Three quarters of what the others leave of a capacity, when all together hold `used` and this
+/// client holds `own`.
 fn share(capacity: usize, used: usize, own: usize) -> usize {
     capacity.saturating_sub(used.saturating_sub(own)) / 4 * 3
 }
@@ -29,7 +33,8 @@ impl Account {
             || self.fits(stage, from, to)
     }
 
-    /// What a connection may always hold of data that cannot wait: an equal part of a quarter of the pool, up to a modest size.
+    /// What a connection may always hold of data that cannot wait: an equal part of a quarter of
+    /// the pool, up to a modest size.
     pub(crate) fn equal_part(&self) -> usize {
         let connections = self.pool().connections.lock().len();
         (self.pool().nominal_bytes() / 4)
@@ -38,7 +43,8 @@ impl Account {
             .min(Stage::Data.modest_bytes_max())
     }
 
-    /// The share and the reserves. An estimate gets no minimum, because it can turn out much larger.
+    /// The share and the reserves. An estimate gets no minimum, because it can turn out much
+    /// larger.
     pub(crate) fn fits(&self, stage: Stage, from: usize, to: usize) -> bool {
         let pool = self.pool();
         let held = |usage: &Usage| usage.of(stage).saturating_sub(from);
@@ -57,7 +63,8 @@ impl Account {
         if of_all < capacity / 8 && of_tenant.unwrap_or(0) < TENANT_BYTES_MAX / 8 {
             return true;
         }
-        // This reserve closes in an overdrawn pool, because a chunk can turn out too large to count in it.
+        // This reserve closes in an overdrawn pool, because a chunk can turn out too large to count
+        // in it.
         let is_modest = own + to <= stage.modest_bytes_max();
         if is_modest
             && held(&pool.modest_usage) < capacity.min(TENANT_BYTES_MAX) / 16
@@ -66,7 +73,8 @@ impl Account {
             return true;
         }
 
-        // A tenant's share of the pool, and a connection's share of that. Small reservations pass their client's large ones.
+        // A tenant's share of the pool, and a connection's share of that. Small reservations pass
+        // their client's large ones.
         let eighths = if to <= SMALL_BYTES_MAX { 9 } else { 8 };
         let mut capacity = capacity / 8 * eighths;
         if let Some(of_tenant) = of_tenant {

@@ -18,8 +18,8 @@ pub enum BodyError<E> {
 }
 
 impl Reservation {
-    /// Reads a body, and grows to its size. Without room the body is read and discarded, so that a client which sends all of it
-    /// before it reads gets the refusal.
+    /// Reads a body, and grows to its size. Without room the body is read and discarded, so that a
+    /// client which sends all of it before it reads gets the refusal.
     ///
     /// # Errors
     /// See [`BodyError`].

@@ -15,7 +15,8 @@ use crate::{Pool, Stage};
 
 /// The buffers of TLS and HTTP, and the task, of an idle connection.
 const CONNECTION_BYTES: usize = 48 << 10;
-/// A client has stalled when it takes no piece of a response for this long. With the socket's buffers, that is a rate below about 20 kB/s.
+/// A client has stalled when it takes no piece of a response for this long. With the socket's
+/// buffers, that is a rate below about 20 kB/s.
 const STALL_TIME: Duration = Duration::from_secs(10);
 
 /// It lasts as long as anything that the connection has begun.

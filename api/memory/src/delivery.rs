@@ -1,4 +1,5 @@
-//! Response bodies whose chunks are made only when there is room, and count until the client has taken them.
+//! Response bodies whose chunks are made only when there is room, and count until the client has
+//! taken them.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use crate::{Account, Reservation, Stage};
 pub const UNCOUNTED_BYTES_MAX: usize = 16 << 10;
 /// A chunk has no size before it is made. The first one waits for the room of a list's chunk.
 const FIRST_CHUNK_BYTES: usize = 256 << 10;
-/// A later one waits for this many times the last one's size. So long responses leave room for short ones, and for small events.
+/// A later one waits for this many times the last one's size. So long responses leave room for
+/// short ones, and for small events.
 const CHUNK_GROWTH: usize = 4;
 /// The most that it waits for: the largest object or message.
 const CHUNK_BYTES_MAX: usize = 2 << 20;
@@ -43,7 +45,8 @@ pub struct Delivery<B> {
 }
 
 impl<B> Delivery<B> {
-    /// Polls a body only when there is room for a chunk. If its handler has made the first chunk already, `work` covers that.
+    /// Polls a body only when there is room for a chunk. If its handler has made the first chunk
+    /// already, `work` covers that.
     pub fn paced(body: B, work: Reservation) -> Self {
         let counted = Self::counted(body, work.account().clone());
         Self { waits_for_room: true, work: (work.bytes() > 0).then_some(work), ..counted }
@@ -87,7 +90,8 @@ impl<B> Delivery<B> {
 }
 
 impl<B: Body<Data = Bytes> + Unpin> Delivery<B> {
-    /// Waits for room. Where there is enough nothing is reserved, because most polls of a watch find no event.
+    /// Waits for room. Where there is enough nothing is reserved, because most polls of a watch
+    /// find no event.
     fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<Option<Reservation>> {
         let waiting = match &mut self.waiting {
             Some(waiting) => waiting,

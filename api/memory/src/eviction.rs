@@ -1,6 +1,7 @@
 //! Eviction: closes the connections that cause a shortage, largest first, and names their client.
 //!
-//! Ending a response would not be enough, because the HTTP server keeps the bytes that it has taken until the connection closes.
+//! Ending a response would not be enough, because the HTTP server keeps the bytes that it has taken
+//! until the connection closes.
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
@@ -16,7 +17,8 @@ use crate::{NoRoom, Pool, Shortage, Stage};
 
 /// A response that has been read for less than this keeps few replaced versions.
 const SLOW_TIME: Duration = Duration::from_secs(2);
-/// A connection that has had more requests is in use. A leaked one has had a login, a list and a watch.
+/// A connection that has had more requests is in use. A leaked one has had a login, a list and a
+/// watch.
 const LEAKED_REQUESTS_MAX: usize = 8;
 /// The least time between two lines of the log about one action.
 const LOG_EVERY: Duration = Duration::from_secs(10);
@@ -61,7 +63,8 @@ impl Pool {
         }
         let open = self.open_connections();
 
-        // A stalled client that holds little is not the cause, unless what it keeps is not counted: versions that have been replaced.
+        // A stalled client that holds little is not the cause, unless what it keeps is not counted:
+        // versions that have been replaced.
         let mut stalled: Vec<_> = open.iter().filter(|it| it.is_stalled()).cloned().collect();
         if heap == HeapLevel::Normal {
             stalled.sort_by_cached_key(|it| it.usage.of_requests());
@@ -94,7 +97,8 @@ impl Pool {
         self.trim(count, self.size().connections_max, |_| 1);
     }
 
-    /// Above seven eighths of a limit, closes connections down to three quarters. A single connection is refused before that.
+    /// Above seven eighths of a limit, closes connections down to three quarters. A single
+    /// connection is refused before that.
     fn trim(&self, used: usize, limit: usize, weight: fn(&Connection) -> usize) {
         if used <= limit / 8 * 7 {
             return;
@@ -106,7 +110,8 @@ impl Pool {
             return;
         }
 
-        // Leaked connections look alike, so those of one user and size count together. Each may hold less than a healthy one.
+        // Leaked connections look alike, so those of one user and size count together. Each may
+        // hold less than a healthy one.
         let mut groups = HashMap::<_, Vec<_>>::new();
         for connection in open {
             let size_class = connection.usage.of(Stage::Open).checked_ilog2();
@@ -124,7 +129,8 @@ impl Pool {
         for mut group in groups {
             let mut by_address = HashMap::<_, usize>::new();
             group.iter().for_each(|it| *by_address.entry(it.address).or_default() += 1);
-            // The newer ones have caused the shortage, but the very newest may be at their first request.
+            // The newer ones have caused the shortage, but the very newest may be at their first
+            // request.
             let newest = group.len() / 8;
             group.reverse();
             group.rotate_left(newest);

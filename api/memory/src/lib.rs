@@ -1,11 +1,13 @@
-//! The memory of clients: one [`Pool`] that REST, `trireme.v1` and etcd's API reserve from before they allocate.
+//! The memory of clients: one [`Pool`] that REST, `trireme.v1` and etcd's API reserve from before
+//! they allocate.
 //!
-//! 1. A client may take three quarters of what the others leave. So nobody waits while there is memory, and the client that
-//!    holds most waits first: `admission.rs`.
+//! 1. A client may take three quarters of what the others leave. So nobody waits while there is
+//!    memory, and the client that holds most waits first: `admission.rs`.
 //! 2. When that does not help, the connections that hold most are closed: `eviction.rs`.
 //!
-//! Each connection has an [`Account`], from which its requests take [`Reservation`]s. A response is a [`Delivery`].
-//! What a thread allocates and frees without awaiting is not reserved: the number of threads bounds it.
+//! Each connection has an [`Account`], from which its requests take [`Reservation`]s. A response is
+//! a [`Delivery`]. What a thread allocates and frees without awaiting is not reserved: the number
+//! of threads bounds it.
 
 mod account;
 mod admission;

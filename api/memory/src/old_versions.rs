@@ -10,7 +10,8 @@ use crate::{Account, NoRoom, Reservation, Stage};
 
 /// What one read from disk takes: a page of 1 MiB, and the value that ends it.
 const PAGE_BYTES: usize = 2 << 20;
-/// A read that does not fit is repeated with this many times the room. All earlier attempts then cost a seventh of the last.
+/// A read that does not fit is repeated with this many times the room. All earlier attempts then
+/// cost a seventh of the last.
 const GROWTH: usize = 8;
 
 /// The failure of [`Reservation::read_past`].
@@ -23,8 +24,9 @@ pub enum PastError {
 }
 
 impl Reservation {
-    /// Reads at an old revision, and grows by the versions that are loaded. A read with a [`PastRead::bytes_max`] may be
-    /// cut; any other is complete or refused. Only a small reservation waits, because a large one could wait for itself.
+    /// Reads at an old revision, and grows by the versions that are loaded. A read with a
+    /// [`PastRead::bytes_max`] may be cut; any other is complete or refused. Only a small
+    /// reservation waits, because a large one could wait for itself.
     ///
     /// # Errors
     /// See [`PastError`].
@@ -56,7 +58,8 @@ impl Reservation {
             bytes_max = bytes_max.min(most);
 
             let state = store.read_past(PastRead { bytes_max, ..read.clone() }, deadline);
-            // Finding old versions can take a scan of all later ones, which the store does not interrupt.
+            // Finding old versions can take a scan of all later ones, which the store does not
+            // interrupt.
             let state =
                 tokio::time::timeout(deadline.saturating_duration_since(Instant::now()), state)
                     .await;

@@ -1,14 +1,17 @@
-//! Counts the operations of an encoded transaction. Two bytes of a message can decode to hundreds, so they are counted first.
+//! Counts the operations of an encoded transaction. Two bytes of a message can decode to hundreds,
+//! so they are counted first.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
-// The field numbers of `TxnRequest` and of its operations, which are the same in etcd's API and in `trireme.v1`.
+// The field numbers of `TxnRequest` and of its operations, which are the same in etcd's API and in
+// `trireme.v1`.
 const BRANCHES: [u32; 2] = [2, 3];
 const NESTED_TXN: u32 = 4;
 /// The decoder refuses deeper messages.
 const DEPTH_MAX: usize = 100;
 
-/// The compares and operations of a transaction, nested ones included. What is malformed is left to the decoder.
+/// The compares and operations of a transaction, nested ones included. What is malformed is left to
+/// the decoder.
 pub fn count_operations(txn: &[u8]) -> usize {
     count(txn, DEPTH_MAX)
 }

@@ -17,7 +17,8 @@ use crate::{Account, Reservation, Stage};
 /// The limits of a pool.
 #[derive(Clone, Copy, Debug)]
 pub struct PoolSize {
-    /// The size beside a full store. The limits of a single request follow from it, so that they do not change with the load.
+    /// The size beside a full store. The limits of a single request follow from it, so that they do
+    /// not change with the load.
     pub nominal_bytes: usize,
     /// What clients may hold now.
     pub capacity_bytes: usize,
@@ -124,7 +125,8 @@ impl Pool {
         self.usage.of(Stage::Open)
     }
 
-    /// The account of a client's new connection. Its server must close the connection when [`Account::evicted`] returns.
+    /// The account of a client's new connection. Its server must close the connection when
+    /// [`Account::evicted`] returns.
     pub fn connect(self: &Arc<Self>, address: Option<IpAddr>) -> Account {
         let connection = Connection::of_client(self.clone(), address);
         self.close_leaks();
@@ -173,7 +175,8 @@ impl Pool {
         grant
     }
 
-    /// Grants every waiting reservation that fits, oldest first. One that does not fit holds up no other.
+    /// Grants every waiting reservation that fits, oldest first. One that does not fit holds up no
+    /// other.
     pub(crate) fn grant(&self) {
         if !self.has_waiters.load(SeqCst) {
             return;

@@ -7,12 +7,14 @@ use std::sync::atomic::Ordering::SeqCst;
 /// A reservation up to this size is small. The renewal of a Lease needs less than half of it.
 pub(crate) const SMALL_BYTES_MAX: usize = 32 << 10;
 
-/// What memory is used for. A request holds an earlier stage while it waits for a later one, so the stages are counted separately.
+/// What memory is used for. A request holds an earlier stage while it waits for a later one, so the
+/// stages are counted separately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Connections, streams and watches, for as long as they are open.
     Open,
-    /// A request's body, and what a list keeps until it is read: pointers, old versions, a compressor.
+    /// A request's body, and what a list keeps until it is read: pointers, old versions, a
+    /// compressor.
     Data,
     /// What is released without needing more: decoded objects, a command, a chunk of a response.
     Work,

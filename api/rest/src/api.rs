@@ -32,7 +32,8 @@ pub struct Api {
     pub(crate) flow_control: Arc<FlowControl>,
     pub(crate) watch_index: WatchIndex,
     pub(crate) pods_by_node: LazyIndex<PodsByNode>,
-    /// Set once the objects of every cluster were seen: what is deleted later makes no member unready.
+    /// Set once the objects of every cluster were seen: what is deleted later makes no member
+    /// unready.
     pub(crate) bootstrapped: AtomicBool,
     /// The cache of derived data, which the controllers use too.
     pub cache: &'static Cache,

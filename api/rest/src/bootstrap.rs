@@ -1,5 +1,5 @@
-//! Bootstrap: the objects that every cluster has. Namespaces, priority classes, default roles and FlowSchemas, the
-//! `kubernetes` Service and its endpoints.
+//! Bootstrap: the objects that every cluster has. Namespaces, priority classes, default roles and
+//! FlowSchemas, the `kubernetes` Service and its endpoints.
 
 use api_json::{Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
@@ -18,10 +18,12 @@ use crate::access::defaults;
 use crate::loopback::{Address, Caller, Verb};
 use crate::{Api, Status, StatusReason, service_allocator};
 
-/// Label value of the additional EndpointSlices of the `kubernetes` Service, one for each further port of the members.
+/// Label value of the additional EndpointSlices of the `kubernetes` Service, one for each further
+/// port of the members.
 const MANAGED_BY: &str = "trireme";
 
-/// Creates missing objects and corrects changed ones. The manager calls it at the start of its term.
+/// Creates missing objects and corrects changed ones. The manager calls it at the start of its
+/// term.
 ///
 /// # Errors
 /// When the store refuses: the term is over, or there is no quorum.
@@ -38,8 +40,8 @@ pub fn ensure<'a>(
     })
 }
 
-/// Key prefixes whose changes call for [`keep`]: the objects themselves, and the allocation of the Service's address, without which
-/// the Service can be created again.
+/// Key prefixes whose changes call for [`keep`]: the objects themselves, and the allocation of the
+/// Service's address, without which the Service can be created again.
 pub fn kept(api: &Api) -> Vec<String> {
     let address = service_address(api);
     let classes = SYSTEM_CLASSES.iter().map(|class| PRIORITY_CLASS.key("", class.0));
@@ -122,8 +124,9 @@ async fn service_cidr(api: &Api, caller: &Caller) -> Result<(), Status> {
     Ok(())
 }
 
-/// Releases the Service's address when an earlier manager ended between allocating it and creating the Service: otherwise no
-/// manager could create the Service. Writes of the earlier manager that are still under way are void by their epoch.
+/// Releases the Service's address when an earlier manager ended between allocating it and creating
+/// the Service: otherwise no manager could create the Service. Writes of the earlier manager that
+/// are still under way are void by their epoch.
 async fn release_claim(api: &Api, caller: &Caller, address: &str) -> Result<(), Status> {
     let snapshot = api.store.snapshot();
     let (service, key) = (SERVICE.key("default", "kubernetes"), IP_ADDRESS.key("", address));
@@ -148,7 +151,8 @@ async fn release_claim(api: &Api, caller: &Caller, address: &str) -> Result<(), 
     outcomes.map(drop).map_err(|error| Status::from_propose_error(&error))
 }
 
-/// Writes the EndpointSlices of the `kubernetes` Service: one with its name, and one for each further port of the members.
+/// Writes the EndpointSlices of the `kubernetes` Service: one with its name, and one for each
+/// further port of the members.
 async fn endpoint_slices(api: &Api, caller: &Caller, members: &[Member]) -> Result<(), Status> {
     let wanted = slices(members);
     let named = |slice: &Value| slice["metadata"]["name"].as_str().unwrap_or_default().to_owned();
@@ -277,7 +281,8 @@ fn slices(members: &[Member]) -> Vec<Value> {
     by_port.into_iter().enumerate().map(slice).collect()
 }
 
-/// Keys of addresses and ports that are allocated to no existing Service: the Service was never written, or releasing them failed.
+/// Keys of addresses and ports that are allocated to no existing Service: the Service was never
+/// written, or releasing them failed.
 pub fn orphaned_allocations(snapshot: &Snapshot) -> Vec<String> {
     let services = SERVICE.key_prefix();
     let used: std::collections::BTreeSet<String> = snapshot

@@ -2,7 +2,8 @@
 
 use std::pin::Pin;
 
-/// As `Box::pin(make())`, which would make the future on the stack and copy all of it: kilobytes that are not initialised yet.
+/// As `Box::pin(make())`, which would make the future on the stack and copy all of it: kilobytes
+/// that are not initialised yet.
 #[inline]
 pub(crate) fn boxed<F: Future>(make: impl FnOnce() -> F) -> Pin<Box<F>> {
     Box::into_pin(Box::write(Box::new_uninit(), make()))

@@ -73,7 +73,8 @@ pub struct Config {
     pub ca_pem: Arc<dyn Fn() -> String + Send + Sync>,
     /// The feature gates.
     pub gates: FeatureGates,
-    /// The built-in versions and resources that clients are served. Controllers in process reach all of them.
+    /// The built-in versions and resources that clients are served. Controllers in process reach
+    /// all of them.
     pub runtime_config: RuntimeConfig,
     /// The admission plugins that are enabled.
     pub admission: api_admission::Chain,
@@ -99,7 +100,8 @@ pub struct Config {
     pub now_us: fn() -> i64,
     /// Random bits.
     pub random: fn() -> u128,
-    /// The ranges of Services' addresses, one for each family; empty for those that the cluster has.
+    /// The ranges of Services' addresses, one for each family; empty for those that the cluster
+    /// has.
     pub service_ranges: Vec<IpNet>,
     /// The same for pods.
     pub pod_ranges: Vec<IpNet>,
@@ -109,12 +111,14 @@ pub struct Config {
     pub memory: Arc<api_memory::Pool>,
     /// The longest time that a request may take.
     pub request_timeout: Duration,
-    /// Whether a controller creates the account `default`. Then the API is not ready before it exists.
+    /// Whether a controller creates the account `default`. Then the API is not ready before it
+    /// exists.
     pub awaits_default_account: bool,
     /// Whether the leader type-checks ValidatingAdmissionPolicies and writes their status.
     pub writes_policy_status: bool,
-    /// Whether an apply fails, as in kube-apiserver, when the version of one of a custom object's managers lacks a field of the
-    /// object. Tests of operators need to see that; a cluster is better off without it.
+    /// Whether an apply fails, as in kube-apiserver, when the version of one of a custom object's
+    /// managers lacks a field of the object. Tests of operators need to see that; a cluster is
+    /// better off without it.
     pub applies_need_declared_fields: bool,
 }
 

@@ -12,10 +12,11 @@ use tower::ServiceExt;
 
 /// Sends HTTP requests to other servers.
 pub trait Dialer: Send + Sync + 'static {
-    /// Sends a request whose URI is a path and a query, and returns the answer whatever its status. Both bodies stream.
+    /// Sends a request whose URI is a path and a query, and returns the answer whatever its status.
+    /// Both bodies stream.
     ///
-    /// A request that a client sent for an upgrade keeps its extensions. If the peer answers 101, the dialer joins both
-    /// connections once the client has that answer.
+    /// A request that a client sent for an upgrade keeps its extensions. If the peer answers 101,
+    /// the dialer joins both connections once the client has that answer.
     fn send(
         &self,
         peer: Peer,
@@ -27,7 +28,8 @@ pub trait Dialer: Send + Sync + 'static {
         None
     }
 
-    /// The authorities of [`ClientCertificate::FrontProxy`], PEM; `None` when this dialer has no such certificate.
+    /// The authorities of [`ClientCertificate::FrontProxy`], PEM; `None` when this dialer has no
+    /// such certificate.
     fn front_proxy_ca(&self) -> Option<&str> {
         None
     }
@@ -40,9 +42,11 @@ pub struct Peer {
     pub host: String,
     /// The TCP port.
     pub port: u16,
-    /// The node that the server runs on, if known: masters outside the pod network reach it through that node's agent.
+    /// The node that the server runs on, if known: masters outside the pod network reach it through
+    /// that node's agent.
     pub node: Option<String>,
-    /// Whether the host is what a Node, a pod or an endpoint says of itself, and no URL or ExternalName.
+    /// Whether the host is what a Node, a pod or an endpoint says of itself, and no URL or
+    /// ExternalName.
     pub is_claimed: bool,
     /// `None` for plain HTTP.
     pub tls: Option<Tls>,
@@ -62,8 +66,8 @@ impl std::fmt::Debug for Proxy {
 }
 
 impl Peer {
-    /// Whether a master may connect to an address that the host stands for. A claim leads neither to the master's own
-    /// loopback, nor to the link-local addresses of a cloud's metadata.
+    /// Whether a master may connect to an address that the host stands for. A claim leads neither
+    /// to the master's own loopback, nor to the link-local addresses of a cloud's metadata.
     pub fn allows(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         let is_local = match address {
@@ -227,7 +231,8 @@ impl Dialer for NoNetwork {
     }
 }
 
-/// A dialer for tests: one router answers for all peers, and finds the [`Peer`] among the request's extensions.
+/// A dialer for tests: one router answers for all peers, and finds the [`Peer`] among the request's
+/// extensions.
 pub struct InProcess(pub Router);
 
 impl Dialer for InProcess {

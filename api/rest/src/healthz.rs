@@ -1,7 +1,8 @@
 //! `/livez`, `/readyz` and `/healthz`, which anybody may ask.
 //!
-//! Probes exclude kube-apiserver's checks by name, and tools wait for them, so its names answer here too. A member has two
-//! conditions behind them. Neither fails `/livez`: a restart does not bring a quorum back.
+//! Probes exclude kube-apiserver's checks by name, and tools wait for them, so its names answer
+//! here too. A member has two conditions behind them. Neither fails `/livez`: a restart does not
+//! bring a quorum back.
 
 use std::sync::atomic::Ordering;
 
@@ -72,7 +73,8 @@ const START_CHECKS: [&str; 21] = [
 ];
 
 impl Api {
-    /// Whether the cluster has its default namespaces and account. Until then this member is not ready.
+    /// Whether the cluster has its default namespaces and account. Until then this member is not
+    /// ready.
     fn is_bootstrapped(&self) -> bool {
         if !self.bootstrapped.load(Ordering::Relaxed)
             && has_default_objects(self, &self.store.snapshot())
@@ -82,14 +84,16 @@ impl Api {
         self.bootstrapped.load(Ordering::Relaxed)
     }
 
-    /// Waits until this member serves, all that `/readyz` asks for; for ever when the store is closed before that.
+    /// Waits until this member serves, all that `/readyz` asks for; for ever when the store is
+    /// closed before that.
     pub async fn ready(&self) {
         loop {
             let seen = self.store.snapshot().revision();
             if self.is_bootstrapped() {
                 break;
             }
-            // What is missing comes with a write. A watch that fails starts again at the newest revision.
+            // What is missing comes with a write. A watch that fails starts again at the newest
+            // revision.
             let Ok(mut cursor) = self.store.watch(b"", seen) else {
                 return std::future::pending().await;
             };
@@ -103,8 +107,8 @@ impl Api {
     }
 }
 
-/// Whether the namespaces of every cluster exist, and the default object that is written last: the account that pods run as, or
-/// without its controller the last role.
+/// Whether the namespaces of every cluster exist, and the default object that is written last: the
+/// account that pods run as, or without its controller the last role.
 fn has_default_objects(api: &Api, snapshot: &Snapshot) -> bool {
     let exists = |kind: &Kind, namespace: &str, name: &str| {
         snapshot.get(kind.key(namespace, name).as_bytes()).is_some()

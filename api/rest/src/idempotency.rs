@@ -1,8 +1,10 @@
-//! Writes with an `Idempotency-Key`: the log decides which attempt counts, and every other attempt gets that one's outcome.
+//! Writes with an `Idempotency-Key`: the log decides which attempt counts, and every other attempt
+//! gets that one's outcome.
 //!
-//! The id goes into the log with the write. A request that writes nothing, because it is refused or changes nothing, records
-//! its id by itself, so that a delayed attempt cannot be applied after the client has that answer. Responses are not stored:
-//! they are built again from the object's version.
+//! The id goes into the log with the write. A request that writes nothing, because it is refused or
+//! changes nothing, records its id by itself, so that a delayed attempt cannot be applied after the
+//! client has that answer. Responses are not stored: they are built again from the object's
+//! version.
 
 use std::sync::Arc;
 
@@ -29,7 +31,8 @@ use crate::response::{json as respond, warning};
 use crate::storage::{cached_forms, codec};
 use crate::{Api, Status, custom, subresources};
 
-/// A longer refusal is recorded by its code and reason alone, so that it does not take the room of many ids.
+/// A longer refusal is recorded by its code and reason alone, so that it does not take the room of
+/// many ids.
 const REFUSAL_BYTES_MAX: usize = 1024;
 
 const IGNORED: &str = "Idempotency-Key is ignored until all masters are upgraded";
@@ -150,7 +153,8 @@ impl Write<'_> {
         }
     }
 
-    /// Each object has a command of its own. So the id fixes the revision of the list, and a retry goes on with the same objects.
+    /// Each object has a command of its own. So the id fixes the revision of the list, and a retry
+    /// goes on with the same objects.
     async fn delete_collection(&mut self) -> Result<Response, Status> {
         let is_first = self.record(String::new()).await?;
         let revision = request_id::recorded(&*self.api.store, &self.id)?.revision_before;

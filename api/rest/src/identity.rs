@@ -42,7 +42,8 @@ impl Identity {
         Self { is_built_in: true, ..Self::of_account("kube-system", account, "") }
     }
 
-    /// A built-in component that has no ServiceAccount in Kubernetes, such as `system:kube-scheduler`.
+    /// A built-in component that has no ServiceAccount in Kubernetes, such as
+    /// `system:kube-scheduler`.
     pub fn built_in(user: &str) -> Self {
         Self { is_built_in: true, ..Self::new(user, Vec::new()) }
     }
@@ -83,8 +84,8 @@ impl Identity {
         }
     }
 
-    /// The identity without the groups of masters and read replicas, which only certificates of the cluster's CA give.
-    /// Their members may run commands in every pod.
+    /// The identity without the groups of masters and read replicas, which only certificates of the
+    /// cluster's CA give. Their members may run commands in every pod.
     #[must_use]
     pub fn without_member_groups(mut self) -> Self {
         self.groups
@@ -97,7 +98,8 @@ impl Identity {
         self.groups.iter().any(|g| g == group)
     }
 
-    /// Whether it may do everything, whatever is stored. No change of roles can stop a built-in component.
+    /// Whether it may do everything, whatever is stored. No change of roles can stop a built-in
+    /// component.
     pub fn is_administrator(&self) -> bool {
         self.is_built_in || self.is_in(MASTERS)
     }

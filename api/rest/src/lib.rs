@@ -1,12 +1,12 @@
 //! The Kubernetes API over a replicated store, generic over kinds.
 //!
-//! A request goes through: [`router`] → [`access`] (authentication, audit, flow control, authorization)
-//! → [`handlers`] (decoding, defaulting,
-//! [`admission`], validation) → [`storage`] (one command). Objects are serialised once, when they are written; reads, lists and
-//! watches pass those bytes on. Controllers use the same handlers in process ([`loopback`]).
+//! A request goes through: [`router`] → [`access`] (authentication, audit, flow control,
+//! authorization) → [`handlers`] (decoding, defaulting, [`admission`], validation) → [`storage`]
+//! (one command). Objects are serialised once, when they are written; reads, lists and watches pass
+//! those bytes on. Controllers use the same handlers in process ([`loopback`]).
 //!
-//! Modules use only those below them: [`router`] and [`bootstrap`] are at the top, [`Api`], [`request`] and [`Status`] at the
-//! bottom.
+//! Modules use only those below them: [`router`] and [`bootstrap`] are at the top, [`Api`],
+//! [`request`] and [`Status`] at the bottom.
 
 pub mod access;
 mod admission;

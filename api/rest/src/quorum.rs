@@ -1,7 +1,8 @@
 //! Loss of the quorum, as clients see it.
 //!
-//! A master without a quorum commits nothing and learns of no changes. Its requests would wait for their deadlines, and its watches
-//! would stay open and silent. So it ends both, and their clients go to another master.
+//! A master without a quorum commits nothing and learns of no changes. Its requests would wait for
+//! their deadlines, and its watches would stay open and silent. So it ends both, and their clients
+//! go to another master.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,8 +19,8 @@ use tokio::sync::watch;
 
 const NO_QUORUM: &str = "this master has no quorum; try another master";
 
-/// How long a proposed write waits for a lost quorum to return. Its client cannot simply retry it, so it gets about as long in all
-/// as etcd gives a write.
+/// How long a proposed write waits for a lost quorum to return. Its client cannot simply retry it,
+/// so it gets about as long in all as etcd gives a write.
 const WRITE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Whether a member has been without a quorum for longer than an election takes.
@@ -73,7 +74,8 @@ impl Cursor for QuorumCursor {
     }
 }
 
-/// A store whose reads and writes fail while the quorum is lost. Its watches go on, because caches use them too: see [`until_lost`].
+/// A store whose reads and writes fail while the quorum is lost. Its watches go on, because caches
+/// use them too: see [`until_lost`].
 pub fn fail_fast(store: Arc<dyn Store>) -> Arc<dyn Store> {
     Arc::new(FailFastStore { status: store.status(), store })
 }

@@ -1,6 +1,8 @@
-//! Keeps the data of Secrets out of messages and audit events, which more people read than may read the Secret.
+//! Keeps the data of Secrets out of messages and audit events, which more people read than may read
+//! the Secret.
 //!
-//! Values are not searched for in texts: they may be escaped, encoded or cut off there. A text that could quote one is left out.
+//! Values are not searched for in texts: they may be escaped, encoded or cut off there. A text that
+//! could quote one is left out.
 
 use api_json::Value;
 use api_kinds::Kind;
@@ -9,7 +11,8 @@ use api_schema::parse::ParseError;
 
 /// What stands in the place of a text, in Kubernetes' words.
 pub(crate) const REDACTED: &str = "<secret contents redacted>";
-/// What stands in the place of a value. It is valid base64, so a masked Secret has the faults of the real one and no others.
+/// What stands in the place of a value. It is valid base64, so a masked Secret has the faults of
+/// the real one and no others.
 const MASK: &str = "redacted";
 /// Fields of a Status and of an operation of a JSON patch that hold no data.
 const STATUS_FIELDS: [&str; 3] = ["status", "reason", "code"];
@@ -20,8 +23,8 @@ pub(crate) fn quote(kind: &Kind, text: impl ToString) -> String {
     if kind.sealed { REDACTED.to_owned() } else { text.to_string() }
 }
 
-/// The error of a body that cannot be parsed. Parsers quote what they stumble over: a password that begins with `*` is an
-/// unknown anchor.
+/// The error of a body that cannot be parsed. Parsers quote what they stumble over: a password that
+/// begins with `*` is an unknown anchor.
 pub(crate) fn syntax(kind: &Kind, error: ParseError) -> ParseError {
     // Messages about YAML show nothing of the body, those about JSON its first bytes.
     if kind.sealed { ParseError::Yaml(format!("invalid JSON or YAML: {REDACTED}")) } else { error }

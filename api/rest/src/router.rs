@@ -1,4 +1,5 @@
-//! Routing: a request that passes the [`filters`] is dispatched to the handler of its path and verb.
+//! Routing: a request that passes the [`filters`] is dispatched to the handler of its path and
+//! verb.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -37,7 +38,8 @@ use crate::{
 };
 
 impl Api {
-    /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are anonymous.
+    /// All routes. Requests carry the client's [`Identity`] as an extension; without one they are
+    /// anonymous.
     pub fn router(self: Arc<Self>) -> Router {
         Router::new()
             .fallback(|State(api): State<Arc<Self>>, request| api.respond(request))
@@ -231,7 +233,8 @@ async fn dispatch(
         ))
         .await;
     }
-    // A future is as large as its largest branch, and is copied for each request: only that of a get is in place.
+    // A future is as large as its largest branch, and is copied for each request: only that of a
+    // get is in place.
     let answer = match verb {
         _ if kind.builtin_name() == "ComponentStatus" => {
             handlers::component_status::serve(&api, &context, &name, form)
@@ -366,7 +369,8 @@ fn refuse_cbor(request: &Request) -> Result<(), Status> {
     }
 }
 
-/// Refuses names that no object can have, and writes without a namespace: a script whose variable is empty means no object.
+/// Refuses names that no object can have, and writes without a namespace: a script whose variable
+/// is empty means no object.
 fn check_address(resource: &Resource<'_>, kind: &Kind, verb: &str) -> Result<(), Status> {
     let faults = api_kinds::names::path_segment(resource.name);
     if !faults.is_empty() {
@@ -377,7 +381,8 @@ fn check_address(resource: &Resource<'_>, kind: &Kind, verb: &str) -> Result<(),
         && resource.namespace.is_empty()
         && !matches!(verb, "get" | "list" | "watch")
     {
-        // The collection of all namespaces exists, for reading. An object outside of a namespace has no path.
+        // The collection of all namespaces exists, for reading. An object outside of a namespace
+        // has no path.
         return Err(if resource.name.is_empty() {
             Status::method_not_allowed()
         } else {

@@ -27,7 +27,8 @@ pub struct Status {
     warnings: RefusalWarnings,
 }
 
-/// The warnings of admission that go with a refusal: an extension of the response, until the router writes them.
+/// The warnings of admission that go with a refusal: an extension of the response, until the router
+/// writes them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RefusalWarnings(pub(crate) Box<[String]>);
 
@@ -123,7 +124,8 @@ impl Status {
         }
     }
 
-    /// A webhook's Status with another message. Its code is that of an error, whatever the webhook says.
+    /// A webhook's Status with another message. Its code is that of an error, whatever the webhook
+    /// says.
     pub(crate) fn from_webhook(status: &api_types::meta::Status, message: String) -> Self {
         use StatusReason::{
             AlreadyExists, BadRequest, Conflict, Forbidden, InternalError, Invalid, NotFound,
@@ -250,7 +252,8 @@ impl Status {
         status
     }
 
-    /// 409: a delete's precondition does not hold. Kubernetes names the kind here, not the resource.
+    /// 409: a delete's precondition does not hold. Kubernetes names the kind here, not the
+    /// resource.
     pub fn precondition(kind: &Kind, name: &str, why: &str) -> Self {
         let dotted = if kind.group.is_empty() {
             kind.kind.to_owned()
@@ -381,7 +384,8 @@ impl Status {
         )
     }
 
-    /// 406 for the form of a list for one object, or the reverse. Kubernetes names its Go type here.
+    /// 406 for the form of a list for one object, or the reverse. Kubernetes names its Go type
+    /// here.
     pub(crate) fn no_such_form(asked: &str, found: &str, kind: &Kind, suffix: &str) -> Self {
         let package =
             kind.group.split('.').next().filter(|group| !group.is_empty()).unwrap_or("core");
@@ -447,8 +451,8 @@ impl Status {
         Self::new(503, StatusReason::ServiceUnavailable, message).retry_after(1)
     }
 
-    /// 504 without `Retry-After`: client-go would repeat the request ten times, each time for a whole deadline, and a write may have
-    /// been applied.
+    /// 504 without `Retry-After`: client-go would repeat the request ten times, each time for a
+    /// whole deadline, and a write may have been applied.
     pub fn timeout(message: impl Into<String>) -> Self {
         Self::new(504, StatusReason::Timeout, message)
     }
@@ -462,7 +466,8 @@ impl Status {
             .retry_after(1)
     }
 
-    /// The response to a failed proposal. Clients repeat every request with a `Retry-After`, POST and PATCH too.
+    /// The response to a failed proposal. Clients repeat every request with a `Retry-After`, POST
+    /// and PATCH too.
     pub(crate) fn from_propose_error(error: &ProposeError) -> Self {
         let late = || {
             Self::timeout(format!("request did not complete within the allotted timeout: {error}"))
@@ -471,7 +476,8 @@ impl Status {
             ProposeError::NotApplied(rejection) => match rejection {
                 Rejection::Stopping(why) => Self::unavailable(format!("cannot write: {why}")),
                 Rejection::DeadlineExceeded => late(),
-                // Kubernetes has no reason for a full disk. The code is WebDAV's, and clients take it as an error of the server.
+                // Kubernetes has no reason for a full disk. The code is WebDAV's, and clients take
+                // it as an error of the server.
                 Rejection::ReadOnly(_) => {
                     Self::new(507, StatusReason::InsufficientStorage, error.to_string())
                 }
@@ -501,8 +507,8 @@ impl Status {
         }
     }
 
-    /// 503 for a token that cannot be checked. There is no `Retry-After` for a missed deadline: each repetition would wait for
-    /// another one.
+    /// 503 for a token that cannot be checked. There is no `Retry-After` for a missed deadline:
+    /// each repetition would wait for another one.
     pub(crate) fn authenticating(error: &ReadError) -> Self {
         let message = format!("cannot authenticate the bearer token: {error}");
         match error {
@@ -623,7 +629,8 @@ mod tests {
 
     use super::*;
 
-    /// The code, the reason, and after how many seconds client-go sends the request again, whatever its method.
+    /// The code, the reason, and after how many seconds client-go sends the request again, whatever
+    /// its method.
     fn retry_advice(status: Status) -> (u16, &'static str, Option<u64>) {
         let (code, reason) = (status.code, status.reason.as_str());
         let response = status.into_response();

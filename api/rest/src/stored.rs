@@ -7,7 +7,8 @@ use raft_state::{Keyring, Payload};
 use crate::storage::codec;
 use crate::{Status, service_allocator};
 
-/// The value under an object's key. `kind` is the version that is stored, and the object may have any size.
+/// The value under an object's key. `kind` is the version that is stored, and the object may have
+/// any size.
 ///
 /// # Errors
 /// When the object has no metadata.
@@ -24,7 +25,8 @@ pub fn payload(
     ))
 }
 
-/// The keys and values that hold a Service's addresses and node ports. `uid` makes those of IPAddresses.
+/// The keys and values that hold a Service's addresses and node ports. `uid` makes those of
+/// IPAddresses.
 ///
 /// # Errors
 /// When an IPAddress cannot be encoded.

@@ -1,7 +1,8 @@
-//! CBOR (RFC 8949) in Kubernetes' dialect (KEP-4222): the data model of JSON, with strings as byte strings.
+//! CBOR (RFC 8949) in Kubernetes' dialect (KEP-4222): the data model of JSON, with strings as byte
+//! strings.
 //!
-//! No schema is needed. A field of bytes is written as its base64 text, which Kubernetes' decoders take for the bytes; and
-//! bytes that a tag marks for base64 are read as that text.
+//! No schema is needed. A field of bytes is written as its base64 text, which Kubernetes' decoders
+//! take for the bytes; and bytes that a tag marks for base64 are read as that text.
 
 use api_json::{Map, Number, Value};
 use base64::Engine;
@@ -49,7 +50,8 @@ pub fn encode(value: &Value) -> Vec<u8> {
     out
 }
 
-/// The beginning of a document whose last field is an empty array, for so many items of that array to follow.
+/// The beginning of a document whose last field is an empty array, for so many items of that array
+/// to follow.
 pub fn list_head(empty: &Value, items: usize) -> Vec<u8> {
     let mut out = encode(empty);
     out.pop();
@@ -106,7 +108,8 @@ fn write_head(major: u8, argument: u64, out: &mut Vec<u8>) {
 /// Parses a document, within the limits of a body in JSON.
 ///
 /// # Errors
-/// For what is malformed, and for what JSON cannot say: keys that are no strings or come twice, NaN, integers beyond 64 bits.
+/// For what is malformed, and for what JSON cannot say: keys that are no strings or come twice,
+/// NaN, integers beyond 64 bits.
 pub fn parse(body: &[u8]) -> Result<Parsed, String> {
     let mut reader = Reader { rest: body, containers: 0 };
     match reader.value(0, None) {
@@ -146,7 +149,8 @@ impl<'a> Reader<'a> {
         Ok((initial, argument))
     }
 
-    /// Whether a container of a length has more than `read` items. Takes the end of one without a length.
+    /// Whether a container of a length has more than `read` items. Takes the end of one without a
+    /// length.
     fn has_more(&mut self, length: Option<u64>, read: usize) -> bool {
         match (length, self.rest) {
             (Some(length), _) => (read as u64) < length,

@@ -1,5 +1,5 @@
-//! Pruning and type checks: unknown fields are dropped, and values of another type are refused with the words of Go's
-//! decoder, which clients match on.
+//! Pruning and type checks: unknown fields are dropped, and values of another type are refused with
+//! the words of Go's decoder, which clients match on.
 
 use api_json::{Map, Text, Value};
 use api_kinds::quantity::{QuantityError, canonical};
@@ -21,9 +21,10 @@ pub(crate) enum EmptyValues {
     Kept,
 }
 
-/// Walks an object along its type: fields that the type does not know are removed and returned by path, nulls are dropped and
-/// empty values as asked, values and structs that Go holds in place are filled in (unless empty_values are kept), times and quantities become canonical. One pass, in place; nothing is allocated
-/// for what is in order.
+/// Walks an object along its type: fields that the type does not know are removed and returned by
+/// path, nulls are dropped and empty values as asked, values and structs that Go holds in place are
+/// filled in (unless empty_values are kept), times and quantities become canonical. One pass, in
+/// place; nothing is allocated for what is in order.
 ///
 /// # Errors
 /// With Go's message, at the first field that holds something of another type.
@@ -53,8 +54,8 @@ struct CollectionMismatch {
 }
 
 impl TypeError {
-    /// The message of Kubernetes' converter from maps, where it differs from the decoder's. Elsewhere the decoder's is better,
-    /// because it names the field.
+    /// The message of Kubernetes' converter from maps, where it differs from the decoder's.
+    /// Elsewhere the decoder's is better, because it names the field.
     pub(crate) fn of_conversion(&self) -> Option<String> {
         self.collection.map(|CollectionMismatch { wanted, found }| {
             format!("cannot restore {wanted} from {found}")
@@ -301,7 +302,8 @@ fn quantity<'a>(value: &mut Value) -> Result<(), Mismatch<'a>> {
         *value = number.to_string().into();
     }
     let Value::String(text) = value else { return Ok(()) };
-    // Kubernetes stores what it writes, and reads that again: the family of suffixes may be another then.
+    // Kubernetes stores what it writes, and reads that again: the family of suffixes may be another
+    // then.
     while let Some(canonical) = canonical(text).map_err(|error| other(error.to_string()))? {
         *text = canonical.into();
     }

@@ -7,7 +7,8 @@ use crate::check::{EmptyValues, TypeError, shape};
 use crate::go::{kind_of, summary_of};
 use crate::parse::{self, Duplicate, ParseError, Parsed};
 
-/// What to do about fields that the schema does not know, and about duplicates (`fieldValidation`, KEP-2885).
+/// What to do about fields that the schema does not know, and about duplicates (`fieldValidation`,
+/// KEP-2885).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FieldValidation {
     /// Drop them silently.
@@ -20,7 +21,8 @@ pub enum FieldValidation {
 }
 
 impl FieldValidation {
-    /// Reads the query parameter; `None` for a value that Kubernetes does not know. Empty means the default.
+    /// Reads the query parameter; `None` for a value that Kubernetes does not know. Empty means the
+    /// default.
     pub fn parse(text: &str) -> Option<Self> {
         Some(match text {
             "" => Self::default(),
@@ -44,13 +46,15 @@ pub enum Format {
 /// A body that has the shape of its kind.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decoded {
-    /// The object: known fields only, no nulls, no empty values that Kubernetes loses, canonical times and quantities.
+    /// The object: known fields only, no nulls, no empty values that Kubernetes loses, canonical
+    /// times and quantities.
     pub object: Value,
     /// For `Warning` headers: `unknown field "spec.foo"`, `duplicate field "spec.bar"`.
     pub warnings: Vec<String>,
 }
 
-/// Why a body is not an object of its kind. Each is a 400; see [`DecodeError::of_kind`] and [`unrecognized`] for the messages.
+/// Why a body is not an object of its kind. Each is a 400; see [`DecodeError::of_kind`] and
+/// [`unrecognized`] for the messages.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// Neither JSON nor YAML.
@@ -70,7 +74,8 @@ impl DecodeError {
         format!("{kind} in version {version:?} cannot be handled as a {kind}: {self}")
     }
 
-    /// The message for the result of a strategic merge patch, which Kubernetes converts from maps and does not decode.
+    /// The message for the result of a strategic merge patch, which Kubernetes converts from maps
+    /// and does not decode.
     pub fn of_conversion(&self) -> String {
         match self {
             Self::Type(error) => error.of_conversion().unwrap_or_else(|| error.to_string()),
@@ -124,12 +129,13 @@ pub fn decode(
     Ok(Decoded { object, warnings })
 }
 
-/// Checks an object that is parsed already, or came of a patch: drops what the schema does not know, nulls, and the empty
-/// values that Kubernetes loses; makes times and quantities canonical. Returns warnings, those about the `duplicates` of
-/// [`Parsed`] included.
+/// Checks an object that is parsed already, or came of a patch: drops what the schema does not
+/// know, nulls, and the empty values that Kubernetes loses; makes times and quantities canonical.
+/// Returns warnings, those about the `duplicates` of [`Parsed`] included.
 ///
 /// # Errors
-/// When a field holds something of another type, or there are stray fields and validation is strict.
+/// When a field holds something of another type, or there are stray fields and validation is
+/// strict.
 pub fn check(
     schema: Schema<'_>,
     object: &mut Value,
@@ -164,7 +170,8 @@ pub fn report_strays(
     if validation == FieldValidation::Ignore || (unknown.is_empty() && duplicates.is_empty()) {
         return Ok(Vec::new());
     }
-    // Kubernetes does not look into what it does not know, but in YAML, which it reads once more for the duplicates.
+    // Kubernetes does not look into what it does not know, but in YAML, which it reads once more
+    // for the duplicates.
     let inside = |path: &str, field: &String| {
         path.strip_prefix(field.as_str())
             .is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
@@ -190,7 +197,8 @@ pub fn report_strays(
     Ok(findings)
 }
 
-/// An empty list of managedFields resets them, as a list with one empty entry does. Only the latter outlives the check.
+/// An empty list of managedFields resets them, as a list with one empty entry does. Only the latter
+/// outlives the check.
 fn keep_managed_fields_reset(metadata: &mut Value) {
     if let Some(fields) = metadata.get_mut("managedFields")
         && fields.as_array().is_some_and(Vec::is_empty)

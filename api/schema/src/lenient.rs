@@ -1,7 +1,8 @@
-//! Lenient decoding of webhooks' answers into structs: a value of the wrong type reads as the zero of its field.
+//! Lenient decoding of webhooks' answers into structs: a value of the wrong type reads as the zero
+//! of its field.
 //!
-//! The structs need `#[serde(default)]`. Their fields are texts, booleans, lists, maps, values and structs. An `Option` holds a
-//! struct, and is `None` unless the value is an object.
+//! The structs need `#[serde(default)]`. Their fields are texts, booleans, lists, maps, values and
+//! structs. An `Option` holds a struct, and is `None` unless the value is an object.
 
 use api_json::{Error, Result, Value};
 use serde::de::value::{MapDeserializer, SeqDeserializer};

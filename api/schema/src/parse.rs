@@ -17,7 +17,8 @@ pub fn json(body: &[u8]) -> Result<Parsed, ParseError> {
     json_with(body, &mut JsonState::default()).map_err(ParseError::Json)
 }
 
-/// Parses JSON within a body that has this many objects and lists so far. Returns their new number too.
+/// Parses JSON within a body that has this many objects and lists so far. Returns their new number
+/// too.
 pub(crate) fn embedded_json(text: &[u8], containers: usize) -> Result<(Value, usize), String> {
     let mut state = JsonState { containers, ..JsonState::default() };
     Ok((json_with(text, &mut state)?.value, state.containers))
@@ -54,7 +55,8 @@ pub fn yaml(body: &[u8]) -> Result<Parsed, ParseError> {
 struct JsonState {
     depth: usize,
     containers: usize,
-    /// Relative to the value under way; whoever reads a field or an item puts its own place in front.
+    /// Relative to the value under way; whoever reads a field or an item puts its own place in
+    /// front.
     duplicates: Vec<String>,
     /// Whether `1.0` is an integer, as it is in JSON made from YAML.
     whole_floats: bool,

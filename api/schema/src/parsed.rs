@@ -7,11 +7,13 @@ use api_json::Value;
 /// Depth beyond which a body is refused, so that no recursion over a value can exhaust the stack.
 pub(crate) const DEPTH_MAX: usize = 128;
 
-/// Objects and lists in a body. Each takes some hundred bytes for three of text; the largest CRDs have a few tens of thousands.
+/// Objects and lists in a body. Each takes some hundred bytes for three of text; the largest CRDs
+/// have a few tens of thousands.
 pub(crate) const CONTAINERS_MAX: usize = 200_000;
 /// The refusal of more.
 pub(crate) const TOO_MANY_CONTAINERS: &str = "exceeded the limit of 200000 objects and lists";
-/// Unknown fields, and duplicate ones, that are reported: as many as Kubernetes' strict decoder reports.
+/// Unknown fields, and duplicate ones, that are reported: as many as Kubernetes' strict decoder
+/// reports.
 pub(crate) const STRAYS_MAX: usize = 100;
 /// What is shown of the path of one. Every stray field below a key has a copy of that key.
 const PATH_BYTES_MAX: usize = 1024;

@@ -1,4 +1,5 @@
-//! Zero values that Kubernetes stores and shows although nobody set them, because its Go structs encode them.
+//! Zero values that Kubernetes stores and shows although nobody set them, because its Go structs
+//! encode them.
 
 use api_json::{Map, Value};
 
@@ -29,9 +30,9 @@ pub(crate) fn zero(definitions: &Definitions, definition: &Definition) -> Map {
     map
 }
 
-/// Makes of an object what is stored and shown: a part that was made anew is filled, and lists, maps and times that are empty and
-/// yet not left out are `null`. It is the last to happen to an object: until then `[]` is another value than none, and its
-/// writer's.
+/// Makes of an object what is stored and shown: a part that was made anew is filled, and lists,
+/// maps and times that are empty and yet not left out are `null`. It is the last to happen to an
+/// object: until then `[]` is another value than none, and its writer's.
 pub fn fill_zero_values(schema: Schema<'_>, object: &mut Value) {
     let Value::Object(map) = object else { return };
     let (definitions, root) = (schema.definitions(), schema.root);

@@ -1,10 +1,11 @@
-//! Bodies that a real kube-apiserver refused or warned about (`recorded/decode.json`), refused and warned about alike.
+//! Bodies that a real kube-apiserver refused or warned about (`recorded/decode.json`), refused and
+//! warned about alike.
 
 use api_json::Value;
 use api_schema::{DecodeError, FieldValidation, Format, Schema, decode, unrecognized};
 
-/// Messages where ours is known to differ: literals of numbers are not kept, YAML's line numbers neither, and named string
-/// types are not in the table.
+/// Messages where ours is known to differ: literals of numbers are not kept, YAML's line numbers
+/// neither, and named string types are not in the table.
 fn is_known_to_differ(body: &str, theirs: &str) -> bool {
     body.contains("1e3")
         || body.contains("99999999999999999999")

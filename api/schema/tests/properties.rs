@@ -112,7 +112,8 @@ fn applied(live: Option<&Value>, config: &Value, manager: &str, second: i64) -> 
     apply(pod(), live, &typed(pod(), config).unwrap(), &writer(manager, second), true).unwrap()
 }
 
-/// Everything that a configuration says is so in the object; lists in its order, others' items in between.
+/// Everything that a configuration says is so in the object; lists in its order, others' items in
+/// between.
 fn says(object: &Value, config: &Value) -> bool {
     match (object, config) {
         (Value::Object(object), Value::Object(config)) => {
@@ -135,7 +136,8 @@ proptest! {
         let once = applied(Some(&live), &config, "one", 3);
         let twice = applied(Some(&once), &config, "one", 4);
         prop_assert_eq!(content(&twice), content(&once));
-        // As in Kubernetes, a struct that is emptied by `{}` is null at first, and `{}` from the next apply on.
+        // As in Kubernetes, a struct that is emptied by `{}` is null at first, and `{}` from the
+        // next apply on.
         let settled = if once.to_string().contains("null") { twice } else { once };
         prop_assert_eq!(applied(Some(&settled), &config, "one", 5), settled);
     }
@@ -240,7 +242,8 @@ fn strategic_difference(a: &Value, b: &Value) -> Value {
         }
         if let Some(key) = key {
             let (old, new) = (old.unwrap_or(&empty), new.unwrap_or(&empty));
-            // Ports are merged by number alone: two protocols of one number cannot be told apart, so replace the list.
+            // Ports are merged by number alone: two protocols of one number cannot be told apart,
+            // so replace the list.
             if name == "ports" {
                 let mut items = vec![json!({"$patch": "replace"})];
                 items.extend(new.as_array().unwrap().iter().cloned());

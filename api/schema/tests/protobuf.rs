@@ -1,5 +1,6 @@
-//! Protobuf as Go writes it: `recorded/protobuf.json` holds objects in bytes of k8s.io/apimachinery's own serializer, each
-//! with the JSON that Go shows of what it read back from them.
+//! Protobuf as Go writes it: `recorded/protobuf.json` holds objects in bytes of
+//! k8s.io/apimachinery's own serializer, each with the JSON that Go shows of what it read back from
+//! them.
 
 use api_json::{Value, json};
 use api_schema::protobuf::{ReadError, envelope, message, read};

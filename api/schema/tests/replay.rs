@@ -1,5 +1,5 @@
-//! Recorded histories of objects on a kube-apiserver (`recorded/`), replayed with this crate: the same managedFields,
-//! fields and errors at every step.
+//! Recorded histories of objects on a kube-apiserver (`recorded/`), replayed with this crate: the
+//! same managedFields, fields and errors at every step.
 
 use api_json::Value;
 use api_schema::apply::{ApplyError, Writer, apply, resets, track_update, typed};

@@ -1,4 +1,5 @@
-//! The decoder of text that a user saved: UTF-8, with or without a byte order mark, or UTF-16 with one, as PowerShell writes it.
+//! The decoder of text that a user saved: UTF-8, with or without a byte order mark, or UTF-16 with
+//! one, as PowerShell writes it.
 
 use std::borrow::Cow;
 

@@ -13,7 +13,8 @@ pub fn path(name: &str) -> Option<(&str, &str)> {
     }
 }
 
-/// `pod_ips` for `podIPs`, `http_get` for `httpGet`, `x_kubernetes_map_type` for `x-kubernetes-map-type`.
+/// `pod_ips` for `podIPs`, `http_get` for `httpGet`, `x_kubernetes_map_type` for
+/// `x-kubernetes-map-type`.
 pub fn snake_case(field: &str) -> String {
     let letters: Vec<char> = field.trim_start_matches('$').chars().collect();
     let is_lower = |place: usize| letters.get(place).is_some_and(char::is_ascii_lowercase);

@@ -1,4 +1,5 @@
-//! The tables of facts, as far as views need them. `tests/xtask` makes the tables and describes their formats.
+//! The tables of facts, as far as views need them. `tests/xtask` makes the tables and describes
+//! their formats.
 
 use std::collections::BTreeMap;
 

@@ -16,7 +16,8 @@ pub trait AnyCondition: View {
         Condition::of(self.json())
     }
 
-    /// Gives it the transition time of the condition that it replaces if that has the same status, and otherwise the present time.
+    /// Gives it the transition time of the condition that it replaces if that has the same status,
+    /// and otherwise the present time.
     fn stamp_transition(&mut self, replaced: Option<&Self>, now_us: i64) {
         let unchanged = replaced
             .map(Self::common)
@@ -43,7 +44,8 @@ impl<C: AnyCondition> ListOf<C> {
         self.status_of(type_) == Some(ConditionStatus::True)
     }
 
-    /// A condition with its transition time as the successor of the one of its type in this list: for a patch or a new list.
+    /// A condition with its transition time as the successor of the one of its type in this list:
+    /// for a patch or a new list.
     pub fn successor(&self, mut condition: C, now_us: i64) -> C {
         condition.stamp_transition(self.condition(condition.common().type_()), now_us);
         condition

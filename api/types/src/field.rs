@@ -43,7 +43,8 @@ impl<S, T> std::fmt::Display for Field<S, T> {
     }
 }
 
-/// The type of a field: `String`, `bool`, `i64`, `f64`, an enum, a view, or `Value` where the API gives no schema.
+/// The type of a field: `String`, `bool`, `i64`, `f64`, an enum, a view, or `Value` where the API
+/// gives no schema.
 pub trait Type: 'static {
     /// What reading it gives.
     type Read<'a>;
@@ -52,7 +53,8 @@ pub trait Type: 'static {
     fn read(value: &Value) -> Self::Read<'_>;
 }
 
-/// An enum of strings. A text that is none of its values reads as `None`; [`View::text`](crate::View::text) gives it as it is.
+/// An enum of strings. A text that is none of its values reads as `None`;
+/// [`View::text`](crate::View::text) gives it as it is.
 pub trait Enum: Type + Copy {
     /// All values, in the order of the alphabet.
     const NAMES: &'static [&'static str];

@@ -35,7 +35,8 @@ impl Time {
 }
 
 view!(
-    /// A `resource.Quantity` as an object holds it: a text, or a number before the defaults are applied.
+    /// A `resource.Quantity` as an object holds it: a text, or a number before the defaults are
+    /// applied.
     Amount,
     Value::Null
 );

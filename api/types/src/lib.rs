@@ -1,13 +1,18 @@
-//! Typed views of Kubernetes' built-in types: the compiler checks the name, the place and the type of a field.
+//! Typed views of Kubernetes' built-in types: the compiler checks the name, the place and the type
+//! of a field.
 //!
-//! A view is a [`Value`](api_json::Value) under another type, so it costs nothing to make, and it keeps the fields that it is not
-//! asked about. `build/` generates one for each type in `tables/`, in a module for each API group. A field `nodeName` has
+//! A view is a [`Value`](api_json::Value) under another type, so it costs nothing to make, and it
+//! keeps the fields that it is not asked about. `build/` generates one for each type in `tables/`,
+//! in a module for each API group. A field `nodeName` has
 //!
-//! - a getter `node_name()`. Strings read as `&str`, empty when absent; booleans, numbers and enums as an `Option`; the rest as
-//!   another view, which may be absent ([`View::is_present`]) and then has no fields. The field `type` is read by `type_()`.
-//! - a setter `set_node_name(…)`, which takes what [`Assign`] allows. `None` and [`Null`] write `null`, as a merge patch needs it.
+//! - a getter `node_name()`. Strings read as `&str`, empty when absent; booleans, numbers and enums
+//!   as an `Option`; the rest as another view, which may be absent ([`View::is_present`]) and then
+//!   has no fields. The field `type` is read by `type_()`.
+//! - a setter `set_node_name(…)`, which takes what [`Assign`] allows. `None` and [`Null`] write
+//!   `null`, as a merge patch needs it.
 //! - for structs, lists and maps, `spec_mut()`, which makes the field if it is absent.
-//! - a constant `NODE_NAME`, for the methods of [`View`]: `has`, `remove`, `get_mut`, `set_default`.
+//! - a constant `NODE_NAME`, for the methods of [`View`]: `has`, `remove`, `get_mut`,
+//!   `set_default`.
 //!
 //! No access panics: a value of the wrong type reads as absent, and a write replaces it.
 //!

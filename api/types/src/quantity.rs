@@ -1,7 +1,7 @@
 //! `resource.Quantity`: amounts with decimal or binary suffixes. The one reader and writer of them.
 //!
-//! Text is read and written digit by digit, whatever its length (`text.rs`). What is added and compared is an integer of
-//! billionths: exact up to 10^29, and to 38 digits beyond.
+//! Text is read and written digit by digit, whatever its length (`text.rs`). What is added and
+//! compared is an integer of billionths: exact up to 10^29, and to 38 digits beyond.
 
 mod text;
 
@@ -18,7 +18,8 @@ use text::{Decimal, FINEST, Parts};
 pub struct Quantity {
     /// In billionths × 10^`scale`.
     units: i128,
-    /// 0 unless the amount is too large for it: then as small as can be, so that the larger scale is the larger amount.
+    /// 0 unless the amount is too large for it: then as small as can be, so that the larger scale
+    /// is the larger amount.
     scale: i64,
     format: Format,
 }
@@ -63,8 +64,8 @@ impl std::error::Error for QuantityError {}
 const NANO: i128 = 1_000_000_000;
 
 impl Quantity {
-    /// Reads a quantity: `100m`, `1.5Gi`, `2e3`, `-1`. `None` when it is none. Digits below a billionth round up, as in
-    /// Kubernetes.
+    /// Reads a quantity: `100m`, `1.5Gi`, `2e3`, `-1`. `None` when it is none. Digits below a
+    /// billionth round up, as in Kubernetes.
     pub fn parse(text: &str) -> Option<Self> {
         let parts = Parts::of(text).ok()?;
         let plain = parts.billionths().map(|units| Self { units, scale: 0, format: parts.format });
@@ -219,7 +220,8 @@ impl Sum for Quantity {
     }
 }
 
-/// In canonical form: the largest suffix that leaves no fraction, in the family that the amount was written in.
+/// In canonical form: the largest suffix that leaves no fraction, in the family that the amount was
+/// written in.
 impl fmt::Display for Quantity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits =
@@ -229,9 +231,9 @@ impl fmt::Display for Quantity {
     }
 }
 
-/// What Kubernetes writes back for the text of a quantity (`MarshalJSON`), `None` when that is the text itself: `0.5` is
-/// `500m`, `1024Mi` is `1Gi`, `1.2Gi` is `1288490188800m`. Short texts stand as they are although they are not canonical:
-/// `+1`, `1.500`.
+/// What Kubernetes writes back for the text of a quantity (`MarshalJSON`), `None` when that is the
+/// text itself: `0.5` is `500m`, `1024Mi` is `1Gi`, `1.2Gi` is `1288490188800m`. Short texts stand
+/// as they are although they are not canonical: `+1`, `1.500`.
 ///
 /// # Errors
 /// When it is no quantity.
@@ -251,7 +253,8 @@ fn rewritten(text: &str, finest: i64) -> Result<Option<String>, QuantityError> {
     Ok((written != text).then_some(written))
 }
 
-/// Rewrites the amounts of a map of resources as Kubernetes writes them back: rounded up to thousandths.
+/// Rewrites the amounts of a map of resources as Kubernetes writes them back: rounded up to
+/// thousandths.
 pub fn canonicalize_list(resources: &mut Value) {
     const MILLI: i64 = -3;
     for amount in resources.as_object_mut().into_iter().flat_map(api_json::Map::values_mut) {

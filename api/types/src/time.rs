@@ -14,7 +14,8 @@ impl Zone {
     /// Universal time.
     pub const UTC: Self = Self(TimeZone::UTC);
 
-    /// The zone with a name of the IANA database. The binary contains the database, so that all masters have the same one.
+    /// The zone with a name of the IANA database. The binary contains the database, so that all
+    /// masters have the same one.
     pub fn named(name: &str) -> Option<Self> {
         static ZONES: LazyLock<TimeZoneDatabase> = LazyLock::new(TimeZoneDatabase::bundled);
         let zone = ZONES.get(name).ok()?;
@@ -59,7 +60,8 @@ pub fn parse(text: &str) -> Option<i64> {
     text.parse::<Timestamp>().ok().map(Timestamp::as_microsecond)
 }
 
-/// An age as kubectl's tables print it (`duration.HumanDuration`): `45s`, `3m20s`, `7h5m`, `2d3h`, `40d`, `3y`.
+/// An age as kubectl's tables print it (`duration.HumanDuration`): `45s`, `3m20s`, `7h5m`, `2d3h`,
+/// `40d`, `3y`.
 pub fn human_duration(us: i64) -> String {
     let seconds = us.div_euclid(1_000_000);
     if seconds < -1 {

@@ -2,8 +2,9 @@
 
 /// A view written like JSON, whose names, places and types the compiler checks. Values are lent.
 ///
-/// Structs are `{ field_name: value }` or `{ field_name }`, maps `{ key => value }`, lists `[item]`. `null` and `None` write
-/// `null`. An expression that begins with a brace or a bracket needs parentheses.
+/// Structs are `{ field_name: value }` or `{ field_name }`, maps `{ key => value }`, lists
+/// `[item]`. `null` and `None` write `null`. An expression that begins with a brace or a bracket
+/// needs parentheses.
 #[macro_export]
 macro_rules! typed {
     ($view:ty { $($fields:tt)* }) => {{
@@ -14,8 +15,9 @@ macro_rules! typed {
     }};
 }
 
-/// Sets fields of a view that exists, in the syntax of [`typed!`]: `fill!(pod, spec: { node_name: "n1" })`. Structs and maps keep
-/// what is not named; items are appended to lists.
+/// Sets fields of a view that exists, in the syntax of [`typed!`]:
+/// `fill!(pod, spec: { node_name: "n1" })`. Structs and maps keep what is not named; items are
+/// appended to lists.
 #[macro_export]
 macro_rules! fill {
     ($view:ident $(,)?) => { let _ = &$view; };

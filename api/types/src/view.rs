@@ -1,4 +1,5 @@
-//! What all views have in common: the way from and to a [`Value`], and access by a field's constant.
+//! What all views have in common: the way from and to a [`Value`], and access by a field's
+//! constant.
 
 use api_json::{Map, Text, Value};
 
@@ -7,7 +8,8 @@ use crate::{Assign, Field, Type};
 
 static NULL: Value = Value::Null;
 
-/// A [`Value`] seen as one of Kubernetes' types. Its `Default` is empty and present: `{}`, or `[]` for a list.
+/// A [`Value`] seen as one of Kubernetes' types. Its `Default` is empty and present: `{}`, or `[]`
+/// for a list.
 pub trait View: Transparent + Assign<Self> + Default + Clone + PartialEq + 'static {
     /// Takes a value as this type. Nothing is checked: the caller knows the kind.
     fn from_json(value: Value) -> Self;
@@ -66,7 +68,8 @@ pub trait View: Transparent + Assign<Self> + Default + Clone + PartialEq + 'stat
         field(self.json(), name.name())
     }
 
-    /// The text of a field, if it has one: tells an empty string from an absent one, and gives an enum's unknown values too.
+    /// The text of a field, if it has one: tells an empty string from an absent one, and gives an
+    /// enum's unknown values too.
     #[inline]
     fn text<T>(&self, name: Field<Self, T>) -> Option<&str> {
         self.json_at(name).as_str()
@@ -129,7 +132,8 @@ impl<V: View> Type for V {
     }
 }
 
-// The accessors of thousands of fields end in these functions. They are not generic, so they are compiled once.
+// The accessors of thousands of fields end in these functions. They are not generic, so they are
+// compiled once.
 
 pub(crate) fn field<'a>(object: &'a Value, name: &str) -> &'a Value {
     object.get(name).unwrap_or(&NULL)

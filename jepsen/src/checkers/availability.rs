@@ -1,4 +1,5 @@
-//! Availability: in a majority that has come to serve, no request fails or waits for longer than a second.
+//! Availability: in a majority that has come to serve, no request fails or waits for longer than a
+//! second.
 //!
 //! `round/service.rs` checks that each majority comes to serve, also where speed is ignored.
 
@@ -113,9 +114,9 @@ fn around(record: &RoundRecord, master: usize, from: Duration, until: Duration) 
     there.filter(|op| slow(op) || lost(op)).take(CALLS_SHOWN).cloned().collect()
 }
 
-/// How long a request waited for service: until it was served, or, when it failed, until a later one was. A write that contends
-/// with others for its object counts as served when any later write is: beyond that it waits for the others. Time in which this
-/// machine stalled does not count.
+/// How long a request waited for service: until it was served, or, when it failed, until a later
+/// one was. A write that contends with others for its object counts as served when any later write
+/// is: beyond that it waits for the others. Time in which this machine stalled does not count.
 fn outage(record: &RoundRecord, window: &Window, samples: &[&Sample], sample: &Sample) -> Duration {
     let over = if sample.served && sample.contends {
         let later = samples

@@ -1,5 +1,5 @@
-//! Deployments: at every revision the number of pods is within `maxSurge` and `maxUnavailable`, and in the end the Deployment
-//! matches its spec.
+//! Deployments: at every revision the number of pods is within `maxSurge` and `maxUnavailable`, and
+//! in the end the Deployment matches its spec.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The history of objects: the past is what clients saw, and an object's changes are the writes that happened, each once.
+//! The history of objects: the past is what clients saw, and an object's changes are the writes
+//! that happened, each once.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,8 @@ fn check(record: &RoundRecord) -> CheckResult {
             End::Refused { reason, why } if reason != "TooManyRequests" => {
                 Some(format!("is refused: {why}"))
             }
-            // A master notices a hole in an object's changes. No fault excuses one, as faults excuse other failed reads.
+            // A master notices a hole in an object's changes. No fault excuses one, as faults
+            // excuse other failed reads.
             End::Fail(why)
                 if why.contains("the history cannot be read") && why.ends_with(" is missing") =>
             {

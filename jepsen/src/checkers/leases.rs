@@ -14,7 +14,8 @@ pub static CHECKER: Checker = Checker {
     check,
 };
 
-/// What a lease may lack by the clock of its holder: the way of the answer through a busy master and a busy client.
+/// What a lease may lack by the clock of its holder: the way of the answer through a busy master
+/// and a busy client.
 const ANSWER_DELAY: Duration = Duration::from_millis(300);
 
 fn check(record: &RoundRecord) -> CheckResult {
@@ -32,7 +33,8 @@ fn check(record: &RoundRecord) -> CheckResult {
     result
 }
 
-/// Looks for reads that miss the lease's key, although the lease was granted or renewed less than its time to live before.
+/// Looks for reads that miss the lease's key, although the lease was granted or renewed less than
+/// its time to live before.
 fn check_lease(record: &RoundRecord, ops: &[&Op], result: &mut CheckResult) {
     let Some(put) = ops.iter().find(|op| op.f == "put" && op.result().is_some()) else { return };
     let Some(put_at) = put.completed else { return };
@@ -64,8 +66,9 @@ fn check_lease(record: &RoundRecord, ops: &[&Op], result: &mut CheckResult) {
     }
 }
 
-/// Until when a grant or a renewal keeps a lease alive. A renewal counts from its answer, unless that may have been delayed on its
-/// way: by a fault of its master or by this machine. No master counts from before the request.
+/// Until when a grant or a renewal keeps a lease alive. A renewal counts from its answer, unless
+/// that may have been delayed on its way: by a fault of its master or by this machine. No master
+/// counts from before the request.
 fn promised_until(record: &RoundRecord, op: &Op) -> Duration {
     let seconds = |ttl: &serde_json::Value| Duration::from_secs(ttl.as_u64().unwrap_or(0));
     let from_request = op.invoked + seconds(&op.input);

@@ -1,5 +1,6 @@
-//! Nodes: a node whose agent runs is never marked as lost, whatever faults masters and their clocks have. A new leader
-//! waits the whole time again, so that an outage of masters never counts as one of nodes.
+//! Nodes: a node whose agent runs is never marked as lost, whatever faults masters and their clocks
+//! have. A new leader waits the whole time again, so that an outage of masters never counts as one
+//! of nodes.
 
 use std::collections::BTreeMap;
 

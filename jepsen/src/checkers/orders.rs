@@ -1,5 +1,5 @@
-//! Administrative commands: masters join and leave, are demoted and promoted. Each command succeeds unless another
-//! fault prevents it.
+//! Administrative commands: masters join and leave, are demoted and promoted. Each command succeeds
+//! unless another fault prevents it.
 
 use std::time::Duration;
 

@@ -11,7 +11,8 @@ use crate::common::record::RoundRecord;
 pub static CHECKER: Checker =
     Checker { name: "ready", text: "no master stays ready while it answers no read", check };
 
-/// How long a master may be ready without serving: about three times what it takes to notice a lost quorum.
+/// How long a master may be ready without serving: about three times what it takes to notice a lost
+/// quorum.
 const LIMIT: Duration = Duration::from_secs(10);
 
 fn is_ready_in_vain(probe: &Op) -> bool {

@@ -1,4 +1,5 @@
-//! Restores: the continuous backup gives the state that a client saw at the chosen revision or time, or refuses.
+//! Restores: the continuous backup gives the state that a client saw at the chosen revision or
+//! time, or refuses.
 
 use std::time::Duration;
 
@@ -9,10 +10,11 @@ use crate::common::faults::InjectedFault;
 use crate::common::history::Op;
 use crate::common::record::RoundRecord;
 
-/// How much older than its restore point a restored state may be. Masters note the time of a change when they have applied it,
-/// which a fault may delay.
+/// How much older than its restore point a restored state may be. Masters note the time of a change
+/// when they have applied it, which a fault may delay.
 const LATENESS_MAX: Duration = Duration::from_secs(1);
-/// How long before and after a clock fault a time may be wrong. Masters read their clock's error once a second, and miss steps below a second.
+/// How long before and after a clock fault a time may be wrong. Masters read their clock's error
+/// once a second, and miss steps below a second.
 const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 /// How far from a clock fault its gap may reach: that margin, and two segments.
 const CLOCK_GAP: Duration = Duration::from_secs(10);
@@ -24,7 +26,8 @@ pub static CHECKER: Checker = Checker {
     check,
 };
 
-/// The field is not named `revision`, because the checker of revisions would take a restore for a stale read.
+/// The field is not named `revision`, because the checker of revisions would take a restore for a
+/// stale read.
 fn revision(op: &Op) -> Option<u64> {
     op.result()?["position"].as_u64()
 }
@@ -62,7 +65,8 @@ fn check(record: &RoundRecord) -> CheckResult {
     result
 }
 
-/// Whether it has reached the right revision. After a refusal, that is the revision which `--nearest` gave.
+/// Whether it has reached the right revision. After a refusal, that is the revision which
+/// `--nearest` gave.
 fn check_point(record: &RoundRecord, lists: &[&Op], restore: &Op, found: &Value) -> Option<String> {
     let has_fault = |names: &[&str]| {
         record.faults.iter().any(|it| names.iter().any(|name| it.nemesis.contains(name)))
@@ -112,7 +116,8 @@ fn is_near_wrong_clock(fault: &InjectedFault, time: Duration, margin: Duration) 
     near_s.contains(&since_s) || near_s.contains(&(since_s - f64::from(step_s)))
 }
 
-/// A list follows each write, so the content at any revision is that of the list before or after it, unless one has failed.
+/// A list follows each write, so the content at any revision is that of the list before or after
+/// it, unless one has failed.
 fn check_content(record: &RoundRecord, lists: &[&Op], restore: &Op) -> Option<String> {
     let reached = revision(restore);
     let before = lists.iter().rfind(|list| revision(list) <= reached)?;
@@ -132,7 +137,8 @@ mod tests {
     use crate::common::faults::Impact;
     use crate::common::history::End;
 
-    /// Judges one restore. Every ten seconds, a list has seen that second as its revision and its content.
+    /// Judges one restore. Every ten seconds, a list has seen that second as its revision and its
+    /// content.
     fn is_accepted(f: &'static str, input: u64, found: Value, faults: &[InjectedFault]) -> bool {
         let op = |second, f, found| Op {
             process: 0,

@@ -39,7 +39,8 @@ fn check(record: &RoundRecord) -> CheckResult {
     result
 }
 
-/// A call that begins after another has ended must have a higher revision, or at least as high a one.
+/// A call that begins after another has ended must have a higher revision, or at least as high a
+/// one.
 fn ordered(ops: &[(&Op, u64)], strictly: bool, result: &mut CheckResult) {
     let mut by_end: Vec<(Duration, &Op, u64)> =
         ops.iter().filter_map(|(op, revision)| Some((op.completed?, *op, *revision))).collect();

@@ -1,4 +1,5 @@
-//! Rights and custom kinds: their coming and going holds on every master as soon as it is acknowledged.
+//! Rights and custom kinds: their coming and going holds on every master as soon as it is
+//! acknowledged.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! The guarantees of a watch, checked one by one as etcd's robustness tests do: ordered, unique, reliable, resumable,
-//! bookmarked, and true to what was written.
+//! The guarantees of a watch, checked one by one as etcd's robustness tests do: ordered, unique,
+//! reliable, resumable, bookmarked, and true to what was written.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -134,7 +134,8 @@ fn kept(stream: &Stream<'_>, floor: u64, result: &mut CheckResult) {
     }
 }
 
-/// The highest revision up to which history may be compacted: by clients, or by the masters after some time.
+/// The highest revision up to which history may be compacted: by clients, or by the masters after
+/// some time.
 fn floor(record: &RoundRecord) -> u64 {
     if record.length + MARGIN > COMPACTED_AFTER {
         return u64::MAX;

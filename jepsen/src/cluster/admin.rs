@@ -108,7 +108,8 @@ impl Cluster {
         self.masters
     }
 
-    /// Starts the further master, which asks the others to join with a token. A container keeps its certificate.
+    /// Starts the further master, which asks the others to join with a token. A container keeps its
+    /// certificate.
     ///
     /// # Errors
     /// When no token is issued, or the master does not start.

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-/// Issues the certificates of masters, nodes and the administrator, into `m1/tls` …, `nodes/tls` and `admin`.
+/// Issues the certificates of masters, nodes and the administrator, into `m1/tls` …, `nodes/tls`
+/// and `admin`.
 ///
 /// # Errors
 /// When the binary is missing or refuses.

@@ -1,4 +1,5 @@
-//! Wall clocks of masters that a test can set, by libfaketime (Debian's package faketime): time namespaces shift no wall clock.
+//! Wall clocks of masters that a test can set, by libfaketime (Debian's package faketime): time
+//! namespaces shift no wall clock.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -38,8 +39,9 @@ pub(super) fn set(file: &Path, seconds: f64) -> Result<()> {
     fs::rename(&partial, file).with_context(|| format!("writing {}", file.display()))
 }
 
-/// Lets a correct clock run so many percent too fast, or too slow when negative, until the task is aborted. The library
-/// reads the file once a second. Its own option for rates would also change how long sleeps take.
+/// Lets a correct clock run so many percent too fast, or too slow when negative, until the task is
+/// aborted. The library reads the file once a second. Its own option for rates would also change
+/// how long sleeps take.
 pub(super) fn drift(file: PathBuf, percent: f64) -> JoinHandle<()> {
     tokio::spawn(async move {
         let begun = Instant::now();
@@ -52,7 +54,8 @@ pub(super) fn drift(file: PathBuf, percent: f64) -> JoinHandle<()> {
     })
 }
 
-/// Makes a command follow the clock of this file. Its monotonic clock stays correct, as on a machine with a wrong wall clock.
+/// Makes a command follow the clock of this file. Its monotonic clock stays correct, as on a
+/// machine with a wrong wall clock.
 pub(super) fn follow(command: &mut Command, library: &Path, file: &Path) {
     command
         .env("LD_PRELOAD", library)

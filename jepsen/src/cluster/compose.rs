@@ -1,5 +1,5 @@
-//! Masters in containers of `docker-compose.yml`, each with ports of its own published on loopback. They run under the
-//! machine's docker engine, or under one that is started for the round.
+//! Masters in containers of `docker-compose.yml`, each with ports of its own published on loopback.
+//! They run under the machine's docker engine, or under one that is started for the round.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -18,7 +18,8 @@ use super::site::{Containers, Site, name};
 
 /// The number of masters in the file, with its profile for five.
 pub(super) const MASTERS: usize = 5;
-/// The services that are started beside masters. Certificates live longer than a round, so the service that renews them is not.
+/// The services that are started beside masters. Certificates live longer than a round, so the
+/// service that renews them is not.
 const OTHERS: &[&str] = &["certs", "front", "w1", "w2"];
 /// How often docker is asked whether a master has exited: each question is a process.
 const EXIT_POLL: Duration = Duration::from_secs(2);
@@ -85,7 +86,8 @@ struct Container {
 }
 
 impl Compose {
-    /// Finds or starts an engine, and builds images of the binary under test and of the previous build.
+    /// Finds or starts an engine, and builds images of the binary under test and of the previous
+    /// build.
     ///
     /// # Errors
     /// When this machine lacks something.
@@ -342,8 +344,8 @@ impl Containers for Compose {
     }
 }
 
-/// The override file beside `docker-compose.yml`: published ports of each master, more environment, and its image where it is
-/// not that of the present build.
+/// The override file beside `docker-compose.yml`: published ports of each master, more environment,
+/// and its image where it is not that of the present build.
 fn override_file(ports: &[Ports], overrides: &Overrides) -> String {
     let mut yaml = "services:\n".to_owned();
     for (index, (ports, build)) in ports.iter().zip(&overrides.builds).enumerate() {
@@ -414,7 +416,8 @@ impl Site for Compose {
 
 impl Drop for Compose {
     fn drop(&mut self) {
-        // Errors have no remedy here. An engine that was started for the round takes everything with it.
+        // Errors have no remedy here. An engine that was started for the round takes everything
+        // with it.
         let _ = self.compose(&["down", "--volumes", "--timeout", "5"]);
         for (_, image) in &self.images {
             let _ = self.docker(&["rmi", image]);

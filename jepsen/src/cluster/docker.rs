@@ -19,7 +19,8 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(300);
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
 
-/// Sends a request, and returns the answer's body. In HTTP/1.0 a body has no chunks, and ends with the connection.
+/// Sends a request, and returns the answer's body. In HTTP/1.0 a body has no chunks, and ends with
+/// the connection.
 fn send(method: &str, path: &str, body: &str) -> Result<BufReader<UnixStream>> {
     let mut socket =
         UnixStream::connect(SOCKET).with_context(|| format!("connecting to Docker at {SOCKET}"))?;
@@ -94,7 +95,8 @@ impl Image {
         let id =
             find("certs")?.context("the service certs has no container: leave out --no-deps")?;
         extract(&id, "trireme")?;
-        // An image from a newer distribution needs its own C library, which also runs this container's older programs.
+        // An image from a newer distribution needs its own C library, which also runs this
+        // container's older programs.
         if !tests_e2e::docker::succeeds(super::binary::command().arg("--version")) {
             extract(&id, "*.so*")?;
         }

@@ -27,7 +27,8 @@ pub struct Links {
     masters: usize,
     usual: Link,
     links: Mutex<Vec<Link>>,
-    /// The masters whose machines are off: no packet of another master reaches them, so they refuse nothing.
+    /// The masters whose machines are off: no packet of another master reaches them, so they refuse
+    /// nothing.
     pub off: Mutex<BTreeSet<usize>>,
     /// The masters whose firewalls drop what arrives at their ports. Their own connections work.
     pub closed: Mutex<BTreeSet<usize>>,
@@ -64,7 +65,8 @@ impl Links {
         self.set_all(self.usual);
     }
 
-    /// The conditions of a link now, for a packet to a port that a master listens on, or to another.
+    /// The conditions of a link now, for a packet to a port that a master listens on, or to
+    /// another.
     pub(super) fn get(&self, from: usize, to: usize, is_to_listener: bool) -> Link {
         if from >= self.masters || to >= self.masters {
             return Link::default();

@@ -32,11 +32,13 @@ pub use site::{Containers, Loopback, Site, name};
 
 /// How long a master may take from its start until it serves.
 pub const SERVING_LIMIT: Duration = Duration::from_secs(30);
-/// The same for the first start, which is not under test: only a cluster that hangs takes this long.
+/// The same for the first start, which is not under test: only a cluster that hangs takes this
+/// long.
 const FOUNDING_LIMIT: Duration = Duration::from_secs(180);
 /// More syncs than a first start makes one after the other, mostly to create its databases.
 const SYNCS_OF_A_START: u32 = 100;
-/// How long a master may take from SIGTERM until it exits: longer than transferring leadership and draining take.
+/// How long a master may take from SIGTERM until it exits: longer than transferring leadership and
+/// draining take.
 pub const STOP_LIMIT: Duration = Duration::from_secs(20);
 /// How long a master may take to answer a request for its status.
 const STATUS_LIMIT: Duration = Duration::from_secs(1);
@@ -65,7 +67,8 @@ pub struct Options {
 
 /// A running cluster. All its processes end when it is dropped.
 pub struct Cluster {
-    // In the order in which they must be dropped: processes, disks, network, folder. The last process is the further master's.
+    // In the order in which they must be dropped: processes, disks, network, folder. The last
+    // process is the further master's.
     processes: Vec<Mutex<Option<Process>>>,
     agent: Mutex<Option<Process>>,
     disks: Vec<Disk>,
@@ -328,7 +331,8 @@ impl Cluster {
         }
     }
 
-    /// Sends SIGKILL to a master as soon as `is_now` returns true; false when that does not happen within `limit`.
+    /// Sends SIGKILL to a master as soon as `is_now` returns true; false when that does not happen
+    /// within `limit`.
     ///
     /// # Errors
     /// When the master does not run, or the operating system refuses.
@@ -448,9 +452,8 @@ impl Cluster {
         bail!("no master leads after {limit:?}")
     }
 
-    /// Waits until the leader reports that the cluster works at level 1, as the previous build does; false when it does
-    /// not within
-    /// `limit`.
+    /// Waits until the leader reports that the cluster works at level 1, as the previous build
+    /// does; false when it does not within `limit`.
     pub async fn wait_lowest_level(&self, limit: Duration) -> bool {
         let begun = Instant::now();
         let mut tick = tokio::time::interval(Duration::from_millis(50));

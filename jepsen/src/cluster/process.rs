@@ -32,7 +32,8 @@ impl Process {
             fs::create_dir_all(folder)?;
         }
         let log = OpenOptions::new().create(true).append(true).open(log)?;
-        // A process group of its own: Ctrl-C in the terminal ends only the test, which then stops the cluster.
+        // A process group of its own: Ctrl-C in the terminal ends only the test, which then stops
+        // the cluster.
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).process_group(0);
         spawn(command)
             .map(Self)
@@ -47,8 +48,9 @@ impl Process {
         Ok(kill_process(self.pid()?, signal)?)
     }
 
-    /// Sends SIGKILL as soon as `is_now` returns true, from a thread that only polls it. The task returns false when
-    /// that does not happen within `limit`. The process still has to be waited for.
+    /// Sends SIGKILL as soon as `is_now` returns true, from a thread that only polls it. The task
+    /// returns false when that does not happen within `limit`. The process still has to be waited
+    /// for.
     ///
     /// # Errors
     /// When it has no id.

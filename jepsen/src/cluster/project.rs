@@ -1,4 +1,5 @@
-//! The running masters of a user's Compose project. Nothing here creates or removes a container or a volume.
+//! The running masters of a user's Compose project. Nothing here creates or removes a container or
+//! a volume.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -20,7 +21,8 @@ const ADMIN: &str = "/admin";
 /// The smallest cluster that can fail over.
 const MASTERS_MIN: usize = 3;
 
-/// The project that this container belongs to. When it is dropped, it heals the faults that it has injected, and no others.
+/// The project that this container belongs to. When it is dropped, it heals the faults that it has
+/// injected, and no others.
 pub struct Project {
     /// The name of the masters' network.
     network: String,
@@ -31,7 +33,8 @@ struct Master {
     id: String,
     /// Its settings in the network before any fault.
     endpoint: Value,
-    /// Its last address. Without a fixed one, Docker may choose another at each start or connection.
+    /// Its last address. Without a fixed one, Docker may choose another at each start or
+    /// connection.
     address: Mutex<IpAddr>,
     /// The fault that this process has injected and not yet healed.
     injected: Mutex<Option<Fault>>,

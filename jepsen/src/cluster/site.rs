@@ -57,19 +57,22 @@ pub trait Site: Send + Sync {
 
 /// Masters that run in containers. Every method fails with what the container engine printed.
 pub trait Containers: Send + Sync {
-    /// Starts all containers, with more in the masters' environment, and copies the administrator's folder to `admin`.
+    /// Starts all containers, with more in the masters' environment, and copies the administrator's
+    /// folder to `admin`.
     ///
     /// # Errors
     /// When a container does not start.
     fn up(&self, environment: &[(String, String)], etcd: bool, admin: &Path) -> Result<()>;
 
-    /// Starts a master's container; one that runs is left alone. A container of another build is replaced first.
+    /// Starts a master's container; one that runs is left alone. A container of another build is
+    /// replaced first.
     ///
     /// # Errors
     /// When it does not start.
     fn start(&self, index: usize, build: &Build) -> Result<()>;
 
-    /// Starts the further master with an empty volume: it asks the others to join, with a token in case it was removed.
+    /// Starts the further master with an empty volume: it asks the others to join, with a token in
+    /// case it was removed.
     ///
     /// # Errors
     /// When it does not start.

@@ -7,8 +7,8 @@ use serde_json::Value;
 
 use super::history::{End, Op};
 
-/// A history as Jepsen's: `{:type :invoke, :f :read, :value …, :process 0, :time 123, :index 0}`, times in nanoseconds.
-/// Values of calls on a key are `[key value]`.
+/// A history as Jepsen's: `{:type :invoke, :f :read, :value …, :process 0, :time 123, :index
+/// 0}`, times in nanoseconds. Values of calls on a key are `[key value]`.
 pub fn write(ops: &[Op]) -> String {
     let mut events: Vec<(Duration, bool, &Op)> = Vec::new();
     for op in ops {

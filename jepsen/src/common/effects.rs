@@ -33,7 +33,8 @@ pub fn effects(record: &RoundRecord) -> BTreeMap<&'static str, Effect> {
         for sample in
             record.samples.iter().filter(|s| s.begun >= fault.begun && s.begun < recovered)
         {
-            // Only masters that were in the majority all the time: a master that a fault takes down cannot serve.
+            // Only masters that were in the majority all the time: a master that a fault takes down
+            // cannot serve.
             let healthy = spans
                 .iter()
                 .filter(|span| span.begin < sample.ended && sample.begun < span.end)

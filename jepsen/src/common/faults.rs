@@ -16,13 +16,16 @@ pub struct Impact {
     pub cut: BTreeSet<(usize, usize)>,
     /// Whether everything gets so slow that no time limit holds.
     pub slows: bool,
-    /// Whether the guarantee lets it delay single requests by seconds. The majority must still come to serve.
+    /// Whether the guarantee lets it delay single requests by seconds. The majority must still come
+    /// to serve.
     pub delays: bool,
-    /// Whether its masters stay unfit for a majority after its end, until the cluster has repaired them.
+    /// Whether its masters stay unfit for a majority after its end, until the cluster has repaired
+    /// them.
     pub needs_repair: bool,
     /// Masters that may exit by themselves because of it.
     pub may_exit: BTreeSet<usize>,
-    /// The seconds by which it sets wall clocks at its beginning: 0 for a drift, and `None` if clocks stay right.
+    /// The seconds by which it sets wall clocks at its beginning: 0 for a drift, and `None` if
+    /// clocks stay right.
     pub clock_step_s: Option<i32>,
 }
 

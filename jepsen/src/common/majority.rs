@@ -16,7 +16,8 @@ pub struct Span {
     pub core: BTreeSet<usize>,
 }
 
-/// The masters that run with their data and are connected at present, if they are a majority. They may not serve yet.
+/// The masters that run with their data and are connected at present, if they are a majority. They
+/// may not serve yet.
 pub fn connected_majority(faults: &[InjectedFault], masters: usize) -> BTreeSet<usize> {
     let lasts = |fault: &&InjectedFault| {
         let Impact { needs_repair, slows, may_exit, .. } = &fault.impact;
@@ -60,8 +61,9 @@ pub fn spans(faults: &[InjectedFault], masters: usize, length: Duration) -> Vec<
     spans
 }
 
-/// Whether a majority that may have served loses so many members that it needs others. Those were cut off from its leader: they elect
-/// another, and must catch up before anything is committed, perhaps by a snapshot.
+/// Whether a majority that may have served loses so many members that it needs others. Those were
+/// cut off from its leader: they elect another, and must catch up before anything is committed,
+/// perhaps by a snapshot.
 fn needs_stale_masters(active: &[&Impact], masters: usize) -> bool {
     let down: BTreeSet<usize> = active.iter().flat_map(|impact| &impact.down).copied().collect();
     majorities(&BTreeSet::new(), active, masters)
@@ -69,12 +71,14 @@ fn needs_stale_masters(active: &[&Impact], masters: usize) -> bool {
         .any(|members| members.difference(&down).count() <= masters / 2)
 }
 
-/// The masters that are in every majority whose members work and reach each other in both directions; none without a majority.
+/// The masters that are in every majority whose members work and reach each other in both
+/// directions; none without a majority.
 fn core(active: &[&Impact], masters: usize) -> BTreeSet<usize> {
     if active.iter().any(|impact| impact.slows) {
         return BTreeSet::new();
     }
-    // A master that is down may run at times, or long before it is known to serve: a majority may form with or without it.
+    // A master that is down may run at times, or long before it is known to serve: a majority may
+    // form with or without it.
     let unsure: Vec<usize> = (0..masters)
         .filter(|index| active.iter().any(|impact| impact.down.contains(index)))
         .collect();
@@ -139,8 +143,8 @@ mod tests {
         check(3, &[], &[(0, 1), (1, 0), (0, 2), (2, 0)], &[1, 2]);
         // A bridge: 2 reaches all, 0 and 1 do not reach 3 and 4.
         check(5, &[], &[(0, 3), (0, 4), (1, 3), (1, 4)], &[2]);
-        // Without 1 the others could form one. When it is back, 0 may lead with it and with 2, whom 3 and 4 do not need
-        // to hear.
+        // Without 1 the others could form one. When it is back, 0 may lead with it and with 2, whom
+        // 3 and 4 do not need to hear.
         check(5, &[1], &[(0, 3), (0, 4), (1, 3), (1, 4)], &[2]);
         // When those cannot do without it, none is certain.
         check(5, &[2], &[(0, 3), (0, 4), (1, 3), (1, 4)], &[]);

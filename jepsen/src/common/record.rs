@@ -15,7 +15,8 @@ pub struct RoundRecord {
     pub masters: usize,
     /// When the last fault had ended and clients began to end.
     pub length: Duration,
-    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this machine.
+    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this
+    /// machine.
     pub ignores_speed: bool,
     /// Calls, in the order in which they began.
     pub ops: Vec<Op>,

@@ -1,4 +1,5 @@
-//! Samples of requests: which master, how long, whether it was served. For latency, throughput and availability.
+//! Samples of requests: which master, how long, whether it was served. For latency, throughput and
+//! availability.
 
 use std::time::Duration;
 
@@ -17,8 +18,8 @@ pub struct Sample {
     pub served: bool,
     /// Whether it writes.
     pub write: bool,
-    /// Whether it writes without a precondition: the master retries it each time another write came first, so it may take the
-    /// longer the more writers there are.
+    /// Whether it writes without a precondition: the master retries it each time another write came
+    /// first, so it may take the longer the more writers there are.
     pub contends: bool,
 }
 

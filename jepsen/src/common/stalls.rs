@@ -1,6 +1,8 @@
-//! Stalls of this machine: times in which it did not run the test. A busy host must not count as an outage of the cluster.
+//! Stalls of this machine: times in which it did not run the test. A busy host must not count as an
+//! outage of the cluster.
 //!
-//! A thread that does nothing but sleep measures how late it is woken. Masters wait for the same processors.
+//! A thread that does nothing but sleep measures how late it is woken. Masters wait for the same
+//! processors.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +14,8 @@ const TICK: Duration = Duration::from_millis(10);
 /// A thread that is woken so much too late had to wait for a processor.
 const LATE: Duration = Duration::from_millis(2);
 
-/// Times in which the machine stalled, since the beginning of the round: in order, without overlaps.
+/// Times in which the machine stalled, since the beginning of the round: in order, without
+/// overlaps.
 #[derive(Clone, Debug, Default)]
 pub struct StallTimes(Vec<(Duration, Duration)>);
 
@@ -36,7 +39,8 @@ impl FromIterator<(Duration, Duration)> for StallTimes {
 pub struct StallRecorder(Mutex<StallTimes>);
 
 impl StallRecorder {
-    /// Records until the returned guard is dropped. It has a thread of its own, for the clients' runtime may be busy itself.
+    /// Records until the returned guard is dropped. It has a thread of its own, for the clients'
+    /// runtime may be busy itself.
     pub fn start(self: &Arc<Self>, begun: Instant) -> Guard {
         let stalls = Arc::downgrade(self);
         let (stop, stopped) = std::sync::mpsc::channel::<()>();

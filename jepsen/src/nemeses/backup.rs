@@ -1,4 +1,5 @@
-//! Backups during other faults: `trireme snapshot save` may fail, but a backup that it makes is complete.
+//! Backups during other faults: `trireme snapshot save` may fail, but a backup that it makes is
+//! complete.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! Wrong wall clocks, of each master on its own: clocks that jump, and clocks that run too fast or too slow.
+//! Wrong wall clocks, of each master on its own: clocks that jump, and clocks that run too fast or
+//! too slow.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ pub static DRIFT: Nemesis = Nemesis {
     requires: Requirement::Clock,
     lasts_ms: (2000, 8000),
     draw: |random, masters| {
-        // An error of 1 % means a broken clock; one of 50 % occurs while a virtual machine is migrated.
+        // An error of 1 % means a broken clock; one of 50 % occurs while a virtual machine is
+        // migrated.
         let most = [1.0, 10.0, 50.0][random.random_range(0..3)];
         let percent = random.random_range(-most..most);
         let target = Target::draw(random, masters, true);

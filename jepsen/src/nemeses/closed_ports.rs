@@ -1,4 +1,5 @@
-//! A firewall drops what other masters send to one master's ports. That master's own connections, and its heartbeats, still work.
+//! A firewall drops what other masters send to one master's ports. That master's own connections,
+//! and its heartbeats, still work.
 
 use std::collections::BTreeSet;
 

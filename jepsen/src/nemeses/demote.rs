@@ -1,4 +1,5 @@
-//! Demotion: a master loses its vote by `trireme cluster demote`, still serves, and is promoted again.
+//! Demotion: a master loses its vote by `trireme cluster demote`, still serves, and is promoted
+//! again.
 
 use std::time::Duration;
 

@@ -23,7 +23,8 @@ pub static POWER: Nemesis = Nemesis {
     requires: Requirement::Disk,
     lasts_ms: (100, 2500),
     draw: |random, masters| {
-        // Mostly nothing survives that was not synced; sometimes some pages do, which makes torn writes.
+        // Mostly nothing survives that was not synced; sometimes some pages do, which makes torn
+        // writes.
         let kept_percent = [0, 0, 50][random.random_range(0..3)];
         disk(Target::draw(random, masters, true), DiskFault::Power { kept_percent }, random)
     },
@@ -105,7 +106,8 @@ pub static BIT: Nemesis = Nemesis {
 
 /// Endings of files in which a flipped bit matters: RocksDB's logs and tables.
 const ENDINGS: &[&str] = &[".log", ".sst"];
-/// After a compaction has found no space, RocksDB looks for it every 5 s, and fails checkpoints until then. A master shows no sign of that.
+/// After a compaction has found no space, RocksDB looks for it every 5 s, and fails checkpoints
+/// until then. A master shows no sign of that.
 const NO_SPACE_LINGERS: Duration = Duration::from_secs(6);
 /// A master that finds its disk damaged exits within this time.
 const EXIT_LIMIT: Duration = Duration::from_secs(5);
@@ -180,7 +182,8 @@ impl Fault for FaultyDisks {
                     DiskFault::NearlyFull => disk.set_nearly_full(true),
                 }
             }
-            // All masters are killed before the first disk loses data, as when they share a power supply.
+            // All masters are killed before the first disk loses data, as when they share a power
+            // supply.
             if let DiskFault::Power { kept_percent } = self.kind {
                 for index in self.masters.clone() {
                     disk_of(round, index)?.lose_power(&mut self.random, kept_percent);
@@ -215,8 +218,9 @@ impl Fault for FaultyDisks {
         .boxed()
     }
 
-    /// Waits until the masters vote again: they may have had to rejoin. A flipped bit that was not read by then is restored. It
-    /// could cost the member's data at any later time, perhaps together with another's, which no majority survives.
+    /// Waits until the masters vote again: they may have had to rejoin. A flipped bit that was not
+    /// read by then is restored. It could cost the member's data at any later time, perhaps
+    /// together with another's, which no majority survives.
     fn recovered<'a>(&'a self, round: &'a Round, limit: Duration) -> BoxFuture<'a, bool> {
         async move {
             let votes = self.masters.iter().map(|index| round.cluster.wait_voter(*index, limit));
@@ -232,8 +236,9 @@ impl Fault for FaultyDisks {
     }
 }
 
-/// Starts a master on a disk with a flipped bit. Where the bit matters, the master rejoins the cluster. When it exits
-/// instead, the bit is restored, as if the disk had been copied from a good one.
+/// Starts a master on a disk with a flipped bit. Where the bit matters, the master rejoins the
+/// cluster. When it exits instead, the bit is restored, as if the disk had been copied from a good
+/// one.
 async fn start_damaged(round: &Round, index: usize, flipped: Option<&FlippedBit>) -> Result<()> {
     let Some(flipped) = flipped else { return round.cluster.launch(index) };
     if round.cluster.try_launch(index, EXIT_LIMIT).await? {

@@ -1,5 +1,6 @@
-//! SIGKILL during a snapshot install: a master is down until its log is too old, receives a snapshot, and is killed while it
-//! installs it. Afterwards it leads, so that the next master that needs a snapshot gets it from this one.
+//! SIGKILL during a snapshot install: a master is down until its log is too old, receives a
+//! snapshot, and is killed while it installs it. Afterwards it leads, so that the next master that
+//! needs a snapshot gets it from this one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -36,7 +37,8 @@ pub static NEMESIS: Nemesis = Nemesis {
     },
 };
 
-/// The number and size of writes while the master is down: more than the masters of a round keep in their logs.
+/// The number and size of writes while the master is down: more than the masters of a round keep in
+/// their logs.
 const FILLER: (usize, usize) = (12, 80_000);
 /// A snapshot that does not arrive within this time is not needed: the log was long enough.
 const SNAPSHOT_LIMIT: Duration = Duration::from_secs(3);
@@ -77,8 +79,8 @@ struct KillInstall {
 }
 
 impl KillInstall {
-    /// Writes so much to the other masters that the one that is down cannot catch up by the log. Writes may fail
-    /// because of other faults.
+    /// Writes so much to the other masters that the one that is down cannot catch up by the log.
+    /// Writes may fail because of other faults.
     async fn fill(&mut self, round: &Round, down: usize) {
         let others = (0..round.cluster.masters()).filter(|index| *index != down);
         let (writes, bytes) = FILLER;

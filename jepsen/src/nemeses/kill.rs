@@ -1,5 +1,5 @@
-//! SIGKILL, and a start some time later: a crash that loses what was in memory. Killing all masters is a power failure
-//! after which the disks still have all writes.
+//! SIGKILL, and a start some time later: a crash that loses what was in memory. Killing all masters
+//! is a power failure after which the disks still have all writes.
 
 use std::collections::BTreeSet;
 

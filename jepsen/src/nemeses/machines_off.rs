@@ -1,4 +1,5 @@
-//! Overlapping kills: the machines of a minority stay off, while some or all of the other masters are killed and started again.
+//! Overlapping kills: the machines of a minority stay off, while some or all of the other masters
+//! are killed and started again.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +36,8 @@ struct MachinesOff {
     killed: BTreeSet<usize>,
 }
 
-/// A stopped container is silent by itself. On loopback, a killed master's ports refuse connections.
+/// A stopped container is silent by itself. On loopback, a killed master's ports refuse
+/// connections.
 fn set_off(round: &Round, masters: BTreeSet<usize>) {
     if let Some(links) = round.cluster.site().links() {
         *links.off.lock() = masters;

@@ -64,7 +64,8 @@ pub static ALL: &[&Nemesis] = &[
     &backup::NEMESIS,
 ];
 
-/// The nemeses that `--sample` leaves out: each would fill half of its round, or is there for a check of durations.
+/// The nemeses that `--sample` leaves out: each would fill half of its round, or is there for a
+/// check of durations.
 pub const BEYOND_SAMPLE: [&str; 5] =
     ["disk-loss", "nearly-full", "pause-followers", "replace", "unmounted"];
 

@@ -99,8 +99,8 @@ pub struct Nemesis {
 
 /// One fault.
 pub trait Fault: Send + Sync {
-    /// Chooses the masters that it hits, which may depend on which of them leads now, and returns what it takes from
-    /// the cluster.
+    /// Chooses the masters that it hits, which may depend on which of them leads now, and returns
+    /// what it takes from the cluster.
     fn prepare<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Impact>;
 
     /// Injects the fault.
@@ -109,7 +109,8 @@ pub trait Fault: Send + Sync {
     /// Ends the fault. Does not wait until the cluster has recovered.
     fn end<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>>;
 
-    /// Waits for what has to recover beyond that the affected masters are ready; false when it does not within `limit`.
+    /// Waits for what has to recover beyond that the affected masters are ready; false when it does
+    /// not within `limit`.
     fn recovered<'a>(&'a self, _round: &'a Round, _limit: Duration) -> BoxFuture<'a, bool> {
         async { true }.boxed()
     }

@@ -1,5 +1,6 @@
-//! A master misses the replacement of another, and is needed for a majority when it returns. That majority must serve while the
-//! rest stay down, although by the membership on the returning master's disk it is none.
+//! A master misses the replacement of another, and is needed for a majority when it returns. That
+//! majority must serve while the rest stay down, although by the membership on the returning
+//! master's disk it is none.
 
 use std::time::Duration;
 
@@ -86,7 +87,8 @@ impl Fault for Replace {
                 tokio::time::timeout(REPLACEMENT_LIMIT, self.replace(round)).await,
                 Ok(Ok(()))
             ) {
-                // Paused masters are silent, as machines without power are. Killed ones would refuse connections.
+                // Paused masters are silent, as machines without power are. Killed ones would
+                // refuse connections.
                 let silent = || self.failing.iter().chain([&self.replaced]);
                 silent().try_for_each(|index| round.cluster.pause(*index, true))?;
                 round.cluster.launch(self.absent)?;

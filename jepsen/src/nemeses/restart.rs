@@ -1,4 +1,5 @@
-//! SIGTERM, and a start as soon as the process has exited: the restart of one master by an operator.
+//! SIGTERM, and a start as soon as the process has exited: the restart of one master by an
+//! operator.
 
 use std::collections::BTreeSet;
 

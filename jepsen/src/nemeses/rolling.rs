@@ -1,4 +1,5 @@
-//! A rolling restart: each master gets SIGTERM and is started again, once the master before it serves.
+//! A rolling restart: each master gets SIGTERM and is started again, once the master before it
+//! serves.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ pub static NEMESIS: Nemesis = Nemesis {
 
 struct Rolling;
 
-/// Restarts one master; false when it does not serve again. Recorded as a fault of its own: all other masters have to serve.
+/// Restarts one master; false when it does not serve again. Recorded as a fault of its own: all
+/// other masters have to serve.
 async fn restart(round: &Round, index: usize) -> Result<bool> {
     let masters = [index].into();
     let impact = Impact::down(format!("restart {} of all", names(&masters)), masters);

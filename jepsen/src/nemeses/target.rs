@@ -13,7 +13,8 @@ use crate::round::Round;
 /// A fault that requires all masters to vote is skipped when they do not within this time.
 const ALL_VOTE_LIMIT: Duration = Duration::from_secs(10);
 
-/// A choice of masters, drawn before the round. Which master leads is known only when the fault begins.
+/// A choice of masters, drawn before the round. Which master leads is known only when the fault
+/// begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The leader.
@@ -28,7 +29,8 @@ pub enum Target {
 }
 
 impl Target {
-    /// Draws mostly the leader or one other, sometimes a minority, and with `all` sometimes all masters.
+    /// Draws mostly the leader or one other, sometimes a minority, and with `all` sometimes all
+    /// masters.
     pub fn draw(random: &mut StdRng, masters: usize, all: bool) -> Self {
         let one = random.random_range(0..masters);
         match random.random_range(0..100) {
@@ -69,8 +71,8 @@ impl Target {
         }
     }
 
-    /// The same for a fault that deletes a master's data: none, unless all masters vote. No majority of three survives the loss
-    /// of two masters' data.
+    /// The same for a fault that deletes a master's data: none, unless all masters vote. No
+    /// majority of three survives the loss of two masters' data.
     pub async fn resolve_if_all_vote(&self, round: &Round) -> BTreeSet<usize> {
         if round.cluster.wait_all_voters(ALL_VOTE_LIMIT).await {
             self.resolve(round).await

@@ -1,4 +1,5 @@
-//! A downgrade of one master to the previous build, in the two steps of an operator, and the upgrade back.
+//! A downgrade of one master to the previous build, in the two steps of an operator, and the
+//! upgrade back.
 
 use std::collections::BTreeSet;
 
@@ -47,9 +48,11 @@ impl Fault for Upgrade {
     fn begin<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Result<()>> {
         async {
             for index in &self.masters {
-                // Members stop writing what the previous build cannot read once one member reports its level.
+                // Members stop writing what the previous build cannot read once one member reports
+                // its level.
                 replace(round, *index, &Build::at_previous_level()).await?;
-                // An operator stops when the master does not come back, or the cluster's level stays.
+                // An operator stops when the master does not come back, or the cluster's level
+                // stays.
                 let serves = round.cluster.wait_ready(*index, SERVING_LIMIT).await.is_ok();
                 if serves && round.cluster.wait_lowest_level(SERVING_LIMIT).await {
                     replace(round, *index, &Build::previous()).await?;

@@ -1,5 +1,6 @@
-//! Planted bugs: runs rounds against a binary that has one, until a checker finds it. This shows that the black-box
-//! test finds bugs. Planted panics are the exception: with them no checker may find anything.
+//! Planted bugs: runs rounds against a binary that has one, until a checker finds it. This shows
+//! that the black-box test finds bugs. Planted panics are the exception: with them no checker may
+//! find anything.
 
 mod panics;
 
@@ -25,7 +26,8 @@ const LONG: Duration = Duration::from_secs(15);
 /// A busy machine can fail these too, so they do not show that a bug was found.
 const SERVICE_CHECKERS: &[&str] = &["available", "ready", "expectations", "alive"];
 
-/// The workloads and nemeses under which a bug shows soon. Rounds with all of them find it too, but take longer.
+/// The workloads and nemeses under which a bug shows soon. Rounds with all of them find it too, but
+/// take longer.
 struct Scenario {
     bug: Bug,
     workloads: &'static [&'static str],
@@ -54,7 +56,8 @@ static SCENARIOS: &[Scenario] = &[
         nemeses: &["latency"],
         length: LONG,
     },
-    // A member refuses what its own state contradicts: only when members lag do such writes get into the log.
+    // A member refuses what its own state contradicts: only when members lag do such writes get
+    // into the log.
     Scenario {
         bug: Bug::PreconditionIgnored,
         workloads: &["cas", "objects"],
@@ -114,7 +117,8 @@ static SCENARIOS: &[Scenario] = &[
 /// Creates a site for a number of masters and a seed.
 pub type CreateSite<'a> = &'a dyn Fn(usize, u64) -> Arc<dyn Site>;
 
-/// Searches for all bugs or for those of the sample, one after another, or for the one that is named.
+/// Searches for all bugs or for those of the sample, one after another, or for the one that is
+/// named.
 ///
 /// # Errors
 /// When a bug is not found, does not exist, or a round cannot be run.

@@ -1,5 +1,6 @@
-//! Planted panics: objects that a handler, a controller, a scheduler plugin, a view and a pod's worker panic on are stored while
-//! masters are killed. Other workloads must not notice, and each panic must be counted or reported.
+//! Planted panics: objects that a handler, a controller, a scheduler plugin, a view and a pod's
+//! worker panic on are stored while masters are killed. Other workloads must not notice, and each
+//! panic must be counted or reported.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::round::kubernetes::{Answer, Session};
 use crate::round::{NAMESPACE, Round};
 use crate::workloads::workload::Workload;
 
-/// How long the signs of all panics may take after the faults: a new leader meets each object at once.
+/// How long the signs of all panics may take after the faults: a new leader meets each object at
+/// once.
 const LIMIT: Duration = Duration::from_secs(30);
 /// Between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);

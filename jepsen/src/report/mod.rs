@@ -1,4 +1,5 @@
-//! The report of a round, as one HTML page without other files: faults, their effects on clients, and anomalies.
+//! The report of a round, as one HTML page without other files: faults, their effects on clients,
+//! and anomalies.
 
 mod chart;
 

@@ -168,7 +168,8 @@ impl EtcdSession {
     pub async fn keep_alive(&mut self, master: usize, id: i64) -> Answer<i64> {
         self.send(master, true, async |channel| {
             let requests = futures::stream::iter([LeaseKeepAliveRequest { id }]);
-            // The stream of requests stays open until the answer is there, as with etcd's own client.
+            // The stream of requests stays open until the answer is there, as with etcd's own
+            // client.
             let requests = futures::StreamExt::chain(requests, futures::stream::pending());
             let mut answers =
                 LeaseClient::new(channel).lease_keep_alive(requests).await?.into_inner();
@@ -224,7 +225,8 @@ fn compare(key: &str, target: CompareTarget, value: TargetUnion) -> Compare {
     }
 }
 
-/// The results of a transaction's reads, in order: value and revision of the last change, or nothing and 0.
+/// The results of a transaction's reads, in order: value and revision of the last change, or
+/// nothing and 0.
 pub fn read_results(response: &TxnResponse) -> Vec<(Option<String>, i64)> {
     let ranges = response.responses.iter().filter_map(|response| match &response.response {
         Some(Response::ResponseRange(range)) => Some(range),

@@ -1,4 +1,5 @@
-//! A running round: the cluster, and everything that is recorded of it. Nemeses and workloads act on it.
+//! A running round: the cluster, and everything that is recorded of it. Nemeses and workloads act
+//! on it.
 
 pub mod etcd;
 pub mod kubernetes;
@@ -22,10 +23,12 @@ use crate::common::timeline::Timeline;
 
 /// The namespace that workloads use.
 pub const NAMESPACE: &str = "chaos";
-/// That of the workload `history`. A list of the past reads every name that its collection has had, and the others make thousands a minute.
+/// That of the workload `history`. A list of the past reads every name that its collection has had,
+/// and the others make thousands a minute.
 pub const HISTORY_NAMESPACE: &str = "history";
 
-/// Where speed is not judged, limits are this many times as long: minutes, which only a hang reaches.
+/// Where speed is not judged, limits are this many times as long: minutes, which only a hang
+/// reaches.
 const PATIENCE: u32 = 10;
 
 /// A running round.
@@ -52,7 +55,8 @@ pub struct Round {
     pub first_revision: u64,
     /// The seed of all random numbers.
     pub seed: u64,
-    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this machine.
+    /// Whether only safety and outcomes are judged, so that no verdict depends on the speed of this
+    /// machine.
     pub ignores_speed: bool,
     /// Becomes true when clients have to end.
     pub stop: watch::Receiver<bool>,

@@ -1,6 +1,8 @@
-//! The check that a majority serves, as a client would make it: from the moment at which its processes run and are connected.
+//! The check that a majority serves, as a client would make it: from the moment at which its
+//! processes run and are connected.
 //!
-//! A fault stays until this check ends. So a majority that serves only after the fault is found out on a machine of any speed.
+//! A fault stays until this check ends. So a majority that serves only after the fault is found out
+//! on a machine of any speed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,7 +16,8 @@ use super::Round;
 use crate::cluster;
 use crate::common::majority::connected_majority;
 
-/// Until the first master serves: a start under load, a second for silent peers, and an election. Flapping links take as long.
+/// Until the first master serves: a start under load, a second for silent peers, and an election.
+/// Flapping links take as long.
 const FIRST_LIMIT: Duration = Duration::from_secs(5);
 /// Until all of them do: one that was away may need a snapshot.
 const ALL_LIMIT: Duration = Duration::from_secs(20);
@@ -33,8 +36,8 @@ pub enum Probe {
 }
 
 impl Round {
-    /// Waits until each master of the connected majority has served, and records whether that was in time. Returns at once
-    /// without a majority.
+    /// Waits until each master of the connected majority has served, and records whether that was
+    /// in time. Returns at once without a majority.
     pub async fn expect_service(&self) {
         if let Some(probe) = self.probe
             && !self.majority().is_empty()
@@ -43,8 +46,8 @@ impl Round {
         }
     }
 
-    /// Whether a master becomes ready in time, and then answers a read. One that lags, or waits for TCP to repeat a packet, stays ready
-    /// for a few seconds.
+    /// Whether a master becomes ready in time, and then answers a read. One that lags, or waits for
+    /// TCP to repeat a packet, stays ready for a few seconds.
     pub async fn has_recovered(&self, master: usize, limit: Duration) -> bool {
         self.cluster.wait_ready(master, limit).await.is_ok()
             && (self.probe.is_none()
@@ -55,7 +58,8 @@ impl Round {
         connected_majority(&self.faults.all(), self.cluster.masters())
     }
 
-    /// Another fault may take masters from the majority meanwhile. The wait then begins again with the rest.
+    /// Another fault may take masters from the majority meanwhile. The wait then begins again with
+    /// the rest.
     async fn await_service(&self, probe: Probe) -> Result<()> {
         loop {
             let majority = self.majority();

@@ -1,7 +1,8 @@
 //! Controllers: a Deployment that is scaled and rolled again and again, and a watch of its pods.
 //!
-//! The Deployment is scaled only when it has converged, and rolled at any time. So the sizes between which it moves are
-//! known at every revision, and with them how many pods surge and unavailability allow.
+//! The Deployment is scaled only when it has converged, and rolled at any time. So the sizes
+//! between which it moves are known at every revision, and with them how many pods surge and
+//! unavailability allow.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +125,8 @@ impl Driver {
         }
     }
 
-    /// Sends a change until it is known to be done. Each sets a state, so that sending it twice does no harm.
+    /// Sends a change until it is known to be done. Each sets a state, so that sending it twice
+    /// does no harm.
     async fn until_done(&mut self, f: &'static str, input: Value, method: Method) -> bool {
         let master = self.random.random_range(0..self.round.cluster.masters());
         let ticket = self.round.recorder.invoke(self.call(f, input, master));

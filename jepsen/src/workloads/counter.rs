@@ -1,4 +1,5 @@
-//! Counters through `trireme.v1`: each put raises a key's version, and the Rust client retries it with its request id.
+//! Counters through `trireme.v1`: each put raises a key's version, and the Rust client retries it
+//! with its request id.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use super::workload::Workload;
 use crate::common::history::{Call, End};
 use crate::round::Round;
 
-/// Longer than any fault. The last put and the read together end within the time that a round gives its clients.
+/// Longer than any fault. The last put and the read together end within the time that a round gives
+/// its clients.
 const DEADLINE: Duration = Duration::from_secs(25);
 /// Short, so that most kills meet a put.
 const PAUSE: Duration = Duration::from_millis(5);

@@ -1,4 +1,5 @@
-//! Custom kinds: once a master says that a definition is established, or gone, all masters act on that.
+//! Custom kinds: once a master says that a definition is established, or gone, all masters act on
+//! that.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The history of objects: clients write ConfigMaps and list them, and later ask any master for the same lists and for the
-//! changes of each object.
+//! The history of objects: clients write ConfigMaps and list them, and later ask any master for the
+//! same lists and for the changes of each object.
 
 use std::sync::Arc;
 use std::time::Duration;

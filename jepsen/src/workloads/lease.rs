@@ -1,4 +1,5 @@
-//! Leases that are granted, renewed for a while, then revoked or left to expire. A key attached to each tells whether it lives.
+//! Leases that are granted, renewed for a while, then revoked or left to expire. A key attached to
+//! each tells whether it lives.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,6 @@
-//! A lock as users of etcd build it: a key attached to a lease, and writes that are conditional on the revision at
-//! which the lock was acquired. Some holders are slow and do not notice that they lost the lock.
+//! A lock as users of etcd build it: a key attached to a lease, and writes that are conditional on
+//! the revision at which the lock was acquired. Some holders are slow and do not notice that they
+//! lost the lock.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -71,7 +72,8 @@ struct Client {
 }
 
 impl Client {
-    /// Runs a transaction that is conditional on the lock, and returns its revision when the condition held.
+    /// Runs a transaction that is conditional on the lock, and returns its revision when the
+    /// condition held.
     async fn fenced(
         &mut self,
         f: &'static str,

@@ -144,7 +144,8 @@ impl ObjectClient {
                     .filter(|before| before.revision != seen.revision);
                 self.before.extend(before.map(|before| (key.to_owned(), before)));
             }
-            // Half of the time the client keeps its old knowledge: stale preconditions have to be refused.
+            // Half of the time the client keeps its old knowledge: stale preconditions have to be
+            // refused.
             None if self.random.random_bool(0.5) => drop(self.seen.remove(key)),
             None => {}
         }
@@ -195,8 +196,8 @@ impl ObjectClient {
         self.call("cas", key, json!({"from": seen.value, "to": value}), Request::Put(object)).await;
     }
 
-    /// Patches a version that it saw with the value that it saw; reads when it has seen none. Nothing is written, but
-    /// the answer has to be linearizable.
+    /// Patches a version that it saw with the value that it saw; reads when it has seen none.
+    /// Nothing is written, but the answer has to be linearizable.
     pub(super) async fn keep(&mut self, key: &str) {
         let before = self.before.get(key).filter(|_| self.random.random_bool(0.5));
         let Some(seen) = before.or(self.seen.get(key)).copied() else {
@@ -205,7 +206,8 @@ impl ObjectClient {
         self.keep_version(key, seen).await;
     }
 
-    /// Replaces a version, and at once asks to keep it: a master that lags still has it, and must refuse all the same.
+    /// Replaces a version, and at once asks to keep it: a master that lags still has it, and must
+    /// refuse all the same.
     pub(super) async fn cas_then_keep(&mut self, key: &str) {
         let replaced = self.seen.get(key).copied();
         self.cas(key).await;

@@ -1,4 +1,5 @@
-//! A quota that is nearly always used up: clients race for its last place through all masters, and a watch counts.
+//! A quota that is nearly always used up: clients race for its last place through all masters, and
+//! a watch counts.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +14,8 @@ use crate::common::history::{Call, End};
 use crate::round::kubernetes::{Answer, Session};
 use crate::round::{NAMESPACE, Round};
 
-/// The Secrets that the quota allows: fewer than there are clients. No other workload makes any in its namespace.
+/// The Secrets that the quota allows: fewer than there are clients. No other workload makes any in
+/// its namespace.
 pub const LIMIT: usize = 2;
 
 /// The workload.

@@ -1,4 +1,5 @@
-//! Probes: each master is asked whether it is ready, and then for a linearizable read. Nothing is written.
+//! Probes: each master is asked whether it is ready, and then for a linearizable read. Nothing is
+//! written.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -22,7 +22,8 @@ pub static WORKLOAD: Workload = Workload {
                     0..8 => client.create(&key).await,
                     8..45 => {
                         client.write(&key).await;
-                        // At once: a read is likeliest to be stale while the commit is on its way to the other masters.
+                        // At once: a read is likeliest to be stale while the commit is on its way
+                        // to the other masters.
                         client.read(&key).await
                     }
                     _ => client.read(&key).await,

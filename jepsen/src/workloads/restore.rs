@@ -1,4 +1,5 @@
-//! Point-in-time restores: a client changes Secrets and lists them, and then restores the continuous backup to some of those lists.
+//! Point-in-time restores: a client changes Secrets and lists them, and then restores the
+//! continuous backup to some of those lists.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -157,7 +158,8 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
                 command.arg(format!("--base-port={port}")).args(at.map(|at| format!("--at={at}")));
                 let mut output = command.output()?;
 
-                // Faults leave gaps. The client follows the refusal's advice, and the checker decides whether a gap is justified.
+                // Faults leave gaps. The client follows the refusal's advice, and the checker
+                // decides whether a gap is justified.
                 let was_refused = !output.status.success()
                     && str::from_utf8(&output.stderr)?.contains("--nearest");
                 if was_refused {

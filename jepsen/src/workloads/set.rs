@@ -1,4 +1,5 @@
-//! A set that only grows: its members are objects, its reads are lists. An acknowledged member must be in every later list.
+//! A set that only grows: its members are objects, its reads are lists. An acknowledged member must
+//! be in every later list.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! A client that opens a path and closes it again, and after each step asks all masters at once whether they serve it.
+//! A client that opens a path and closes it again, and after each step asks all masters at once
+//! whether they serve it.
 //!
 //! Every key is used once, so a write of unknown outcome cannot disturb a later one.
 

@@ -1,5 +1,5 @@
-//! Undo: a client fills a namespace with objects that own each other, deletes one of them or the namespace, and runs
-//! `trireme undo` until it succeeds.
+//! Undo: a client fills a namespace with objects that own each other, deletes one of them or the
+//! namespace, and runs `trireme undo` until it succeeds.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -180,7 +180,8 @@ impl Client {
             self.pause().await?;
             attempts += 1;
         }
-        // A repeated undo knows its own work by the client's name, which is not recorded below feature level 7.
+        // A repeated undo knows its own work by the client's name, which is not recorded below
+        // feature level 7.
         let is_nameless = |it: &Value| it["operation"] == "create" && it["user"] == "";
         if attempts > 1 && self.changes().await?.iter().any(is_nameless) {
             return None;
@@ -198,7 +199,8 @@ impl Client {
         }
     }
 
-    /// What is compared of each object, by its name: its labels, its content, and the names of its owners.
+    /// What is compared of each object, by its name: its labels, its content, and the names of its
+    /// owners.
     async fn contents(&mut self) -> Option<Value> {
         let (master, mut objects) = (self.master(), Vec::new());
         for resource in RESOURCES {

@@ -1,5 +1,5 @@
-//! Watches: clients watch objects that others change, break off, and resume on another master from the revision they
-//! have reached.
+//! Watches: clients watch objects that others change, break off, and resume on another master from
+//! the revision they have reached.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,8 +12,8 @@ use crate::round::kubernetes::Session;
 /// Turns an event into what is recorded of it.
 type Summary = fn(revision: u64, event: &Value) -> Value;
 
-/// Watches a resource from the beginning of the round until its end, and returns a summary of each event, in order.
-/// `path` names the resource and has a query; `name` seeds the choice of masters.
+/// Watches a resource from the beginning of the round until its end, and returns a summary of each
+/// event, in order. `path` names the resource and has a query; `name` seeds the choice of masters.
 pub async fn watch_all(round: &Arc<Round>, name: &str, path: &str, summary: Summary) -> Vec<Value> {
     let mut session = Session::new(round.clone());
     let mut random = round.random(name);

@@ -1,15 +1,20 @@
-//! The bootstrap decision of a member in etcd's place: open its store, convert etcd's data, join, found, refuse or wait.
+//! The bootstrap decision of a member in etcd's place: open its store, convert etcd's data, join,
+//! found, refuse or wait.
 //!
 //! [`decide`] is a pure function of the member's disk and its peers' answers. The rules:
 //!
-//! - A *move* converts the directories of an etcd that has run. It needs every member, because any may have the latest log.
-//! - A *restore* converts directories that `etcdutl snapshot restore` made. It needs a majority with the same snapshot. They vote
-//!   for one of them, whose random number becomes the cluster's id. A restored member never gives up its data to join a cluster.
-//! - A directory is converted once. A second store from it would vote under the same id, without the first one's log.
+//! - A *move* converts the directories of an etcd that has run. It needs every member, because any
+//!   may have the latest log.
+//! - A *restore* converts directories that `etcdutl snapshot restore` made. It needs a majority
+//!   with the same snapshot. They vote for one of them, whose random number becomes the cluster's
+//!   id. A restored member never gives up its data to join a cluster.
+//! - A directory is converted once. A second store from it would vote under the same id, without
+//!   the first one's log.
 //! - No decision deletes data.
 //!
-//! Limit: a member that comes late to a restore counts as not started until the cluster has its client URLs. If it is restored again
-//! before that, it takes the same id again, like any disk that was rolled back.
+//! Limit: a member that comes late to a restore counts as not started until the cluster has its
+//! client URLs. If it is restored again before that, it takes the same id again, like any disk that
+//! was rolled back.
 
 #[cfg(test)]
 mod tests;
@@ -26,7 +31,8 @@ pub struct InitialFlags {
     pub peers: Vec<String>,
     /// Whether `--initial-cluster` has this member's name.
     pub is_listed: bool,
-    /// The id of the cluster that these members would found; `None` with `--initial-cluster-state=existing`.
+    /// The id of the cluster that these members would found; `None` with
+    /// `--initial-cluster-state=existing`.
     pub new_cluster: Option<String>,
 }
 
@@ -69,7 +75,8 @@ pub struct Origin {
     pub applied: u64,
     /// A random number that tells this directory from a copy of the same files.
     pub nonce: u64,
-    /// The digest of the snapshot, if the directory was restored from one and etcd has not written since.
+    /// The digest of the snapshot, if the directory was restored from one and etcd has not written
+    /// since.
     pub snapshot: Option<u64>,
     /// The cluster of the store that was there when these data appeared.
     pub replaces: Option<String>,
@@ -126,7 +133,8 @@ pub struct ListedMember {
     pub unstarted_id: Option<u64>,
 }
 
-/// The latest answer of each peer by address, or why it gave none. A peer is missing while its first answer is awaited.
+/// The latest answer of each peer by address, or why it gave none. A peer is missing while its
+/// first answer is awaited.
 pub type Answers = BTreeMap<String, Result<PeerState, String>>;
 
 /// The next step. Each change of the disk is durable before the next decision.
@@ -196,13 +204,14 @@ pub enum Refusal {
 }
 
 impl Origin {
-    /// The id of the cluster that a plan makes. Terms begin again, so it must be new: Patroni takes a lower term of the same
-    /// cluster for a stale member.
+    /// The id of the cluster that a plan makes. Terms begin again, so it must be new: Patroni takes
+    /// a lower term of the same cluster for a stale member.
     pub fn cluster(&self, plan: &Plan) -> String {
         format!("{}{:x}-{}", self.cluster_prefix(), plan.source.1, self.members.len())
     }
 
-    /// Whether the files may leave `member/`, given the cluster's members if they are known. A move needs them until all have converted.
+    /// Whether the files may leave `member/`, given the cluster's members if they are known. A move
+    /// needs them until all have converted.
     pub fn may_set_aside(&self, members: &[ListedMember]) -> bool {
         let is_awaited = |member: &ListedMember| {
             member.unstarted_id.is_some_and(|id| self.members.contains_key(&id))
@@ -227,7 +236,8 @@ impl Origin {
             .filter(|(id, _)| *id != self.member_id)
     }
 
-    /// The answer of a member that has data of the same etcd cluster, and from the same snapshot if any.
+    /// The answer of a member that has data of the same etcd cluster, and from the same snapshot if
+    /// any.
     fn sibling<'a>(&self, id: u64, answers: &'a Answers) -> Option<(&'a PeerState, &'a Self)> {
         let peer = answers.get(self.members.get(&id)?)?.as_ref().ok()?;
         let other = peer.origin.as_ref()?;
@@ -303,7 +313,8 @@ fn have_answered(peers: &[String], answers: &Answers) -> bool {
     peers.iter().all(|address| answers.contains_key(address))
 }
 
-/// etcd's runbooks replace a member by deleting `member/`. That counts only if the cluster awaits a new member at this address.
+/// etcd's runbooks replace a member by deleting `member/`. That counts only if the cluster awaits a
+/// new member at this address.
 fn open_or_replace(flags: &InitialFlags, store: &StoreId, answers: &Answers) -> Decision {
     let is_successor = |member: &ListedMember| {
         member.address == flags.address && member.unstarted_id.is_some_and(|id| id != store.member)

@@ -10,7 +10,8 @@ use crate::ids::{Birth, MemberId};
 pub enum Decision<A> {
     /// It does not know yet, and keeps asking.
     Wait(Wait<A>),
-    /// It discards all replies, also those under way, and asks whether the other founders still have these ids and births.
+    /// It discards all replies, also those under way, and asks whether the other founders still
+    /// have these ids and births.
     AskAgain(Vec<(MemberId, Birth)>),
     /// It founds a cluster with the other founders, which have these ids and births.
     Found(Vec<(MemberId, Birth)>),
@@ -18,9 +19,11 @@ pub enum Decision<A> {
     Resume(MemberId),
     /// It takes part under this new id, which has no past to check.
     Begin(MemberId),
-    /// It asks the members at these addresses for a new id. Its old data stays in place until it has one.
+    /// It asks the members at these addresses for a new id. Its old data stays in place until it
+    /// has one.
     Join(Vec<A>),
-    /// It raises its vote to at least this ballot. Then it may vote, campaign, acknowledge entries and confirm reads.
+    /// It raises its vote to at least this ballot. Then it may vote, campaign, acknowledge entries
+    /// and confirm reads.
     Admit(Ballot),
     /// It must never use its id again.
     Fence(Loss),

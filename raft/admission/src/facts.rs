@@ -33,7 +33,8 @@ pub struct Position {
 }
 
 impl Position {
-    /// Whether a log that ends here lacks a committed entry. An old log can be long enough, with entries that were replaced since.
+    /// Whether a log that ends here lacks a committed entry. An old log can be long enough, with
+    /// entries that were replaced since.
     pub fn lacks(self, committed: Self) -> bool {
         self.entries < committed.entries || self.leader < committed.leader
     }
@@ -44,7 +45,8 @@ impl Position {
 pub struct Settings<A> {
     /// Its id, if it is configured as a founder.
     pub founder: Option<MemberId>,
-    /// Its id, if it has joined through a cluster's API. It counts only for a directory that has none.
+    /// Its id, if it has joined through a cluster's API. It counts only for a directory that has
+    /// none.
     pub granted: Option<MemberId>,
     /// The ids and addresses of the other founders.
     pub founders: Vec<(MemberId, A)>,
@@ -52,7 +54,8 @@ pub struct Settings<A> {
     pub peers: Vec<A>,
     /// The addresses in its member list.
     pub listed: Vec<A>,
-    /// Whether its cluster is known to exist, so that an empty directory is an accident and no request for a new one.
+    /// Whether its cluster is known to exist, so that an empty directory is an accident and no
+    /// request for a new one.
     pub forbids_founding: bool,
 }
 
@@ -63,7 +66,8 @@ pub struct Disk {
     pub id: Option<MemberId>,
     /// Its birth. Only a directory with entries can lack one.
     pub birth: Option<Birth>,
-    /// Whether the log has a vote. A blank vote is stored before the id is, so that a deleted log differs from a new one.
+    /// Whether the log has a vote. A blank vote is stored before the id is, so that a deleted log
+    /// differs from a new one.
     pub has_vote: bool,
     /// The end of its log, or of its state if that is ahead.
     pub last: Position,
@@ -80,7 +84,8 @@ pub struct Log<A> {
     pub vote: Ballot,
     /// The end of the log.
     pub last: Position,
-    /// The other members that vote, or that may be promoted by themselves, in the latest membership.
+    /// The other members that vote, or that may be promoted by themselves, in the latest
+    /// membership.
     pub masters: Vec<(MemberId, A)>,
     /// Whether this member is a quorum by itself.
     pub is_only_voter: bool,
@@ -128,8 +133,9 @@ pub struct Testimony<A> {
     pub you_were_removed: bool,
 }
 
-/// Whether two members can belong to one cluster, given the birth that each has recorded for the same founder.
-/// Clusters that were founded with the same settings have the same cluster id and member ids, and differ only in this.
+/// Whether two members can belong to one cluster, given the birth that each has recorded for the
+/// same founder. Clusters that were founded with the same settings have the same cluster id and
+/// member ids, and differ only in this.
 pub fn is_same_founding(ours: Option<Birth>, theirs: Option<Birth>) -> bool {
     ours.is_none() || theirs.is_none() || ours == theirs
 }

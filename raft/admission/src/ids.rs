@@ -25,7 +25,8 @@ impl fmt::Display for MemberId {
     }
 }
 
-/// The random number that a data directory draws at its first use. It tells a founder's directory from a later, empty one.
+/// The random number that a data directory draws at its first use. It tells a founder's directory
+/// from a later, empty one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Birth(NonZeroU64);
 

@@ -1,7 +1,8 @@
 //! Admission: whether a process may found a cluster, join one, vote, acknowledge entries, or serve.
 //!
-//! [`Admission`] is the state machine of one process. It takes what is on the member's disk and what its peers said, and
-//! a table of [`Rule`]s turns that into a [`Decision`]. `raft/node` carries decisions out, and `tests/model_check` explores the same code.
+//! [`Admission`] is the state machine of one process. It takes what is on the member's disk and
+//! what its peers said, and a table of [`Rule`]s turns that into a [`Decision`]. `raft/node`
+//! carries decisions out, and `tests/model_check` explores the same code.
 //! `docs/internals/admission.md` has the fault model and the diagram.
 //!
 //! In etcd's place, [`conversion`] first decides which data directory the process opens.

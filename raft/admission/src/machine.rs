@@ -98,7 +98,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
 
     /// Takes in a peer's reply. What a peer has said still counts after its process has ended.
     pub fn hear(&mut self, address: A, mut reply: Reply<A>) {
-        // A stranger that follows this member's id may follow a clone of it, which must not stop the original.
+        // A stranger that follows this member's id may follow a clone of it, which must not stop
+        // the original.
         let follows_own_id =
             matches!(&reply, Reply::Member(peer) if peer.vote.candidate == self.id);
         if follows_own_id && self.stage == Stage::Admitted && self.callers.contains(&address) {
@@ -120,8 +121,9 @@ impl<A: Clone + Default + Ord> Admission<A> {
         self.stored = self.stored.max(stored);
     }
 
-    /// Whether the timer of this stage runs: the founding delay without an id, and the wait for witnesses with one. Time in
-    /// isolation does not count, for then the silence is this member's own.
+    /// Whether the timer of this stage runs: the founding delay without an id, and the wait for
+    /// witnesses with one. Time in isolation does not count, for then the silence is this member's
+    /// own.
     pub fn is_timer_running(&self, log: &Log<A>) -> bool {
         match self.stage {
             Stage::Opened(_) | Stage::Fenced(_) => !self.is_overdue,
@@ -135,7 +137,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
         self.is_overdue = true;
     }
 
-    /// The decision of the first rule that applies, and the rule's name. `log` must have been read after the replies arrived.
+    /// The decision of the first rule that applies, and the rule's name. `log` must have been read
+    /// after the replies arrived.
     pub fn decide(&self, log: &Log<A>) -> (&'static str, Decision<A>) {
         self.decide_by(&Rule::ALL, log)
     }
@@ -246,7 +249,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
         })
     }
 
-    /// The members that may remember more of this one than its disk has: the masters in its log or in a later one, and callers.
+    /// The members that may remember more of this one than its disk has: the masters in its log or
+    /// in a later one, and callers.
     pub(crate) fn witnesses<'a>(&'a self, log: &'a Log<A>) -> impl Iterator<Item = &'a A> {
         let later = self
             .testimonies()

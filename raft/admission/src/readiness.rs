@@ -1,7 +1,8 @@
 //! Readiness: whether an admitted member has recently applied what the leader had committed.
 //!
-//! Heartbeats do not show that: a member with a full disk answers them too. So the member keeps making linearizable reads of its
-//! own. Times are measured from any fixed moment on a monotonic clock.
+//! Heartbeats do not show that: a member with a full disk answers them too. So the member keeps
+//! making linearizable reads of its own. Times are measured from any fixed moment on a monotonic
+//! clock.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 pub struct Readiness {
     /// When the latest successful read began.
     confirmed: Option<Duration>,
-    /// When the member was last out of touch. Messages from before may have waited in its own buffers.
+    /// When the member was last out of touch. Messages from before may have waited in its own
+    /// buffers.
     lost_touch: Duration,
 }
 
@@ -36,7 +38,8 @@ impl Readiness {
         self.confirmed.is_none_or(|begun| now >= begun + READ_EVERY)
     }
 
-    /// Whether the member serves. The latest read and the one in progress may each take `read_limit`.
+    /// Whether the member serves. The latest read and the one in progress may each take
+    /// `read_limit`.
     pub fn is_ready(&self, now: Duration, read_limit: Duration) -> bool {
         self.confirmed.is_some_and(|begun| now < begun + read_limit * 2)
     }

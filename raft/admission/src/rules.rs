@@ -1,7 +1,8 @@
 //! The rules of admission, in their order. The first one that applies decides.
 //!
-//! `tests/model_check` removes each rule in turn, and expects a counterexample or names the test that then fails.
-//! The comment of each safety rule has the order of events that it prevents. There, A is this member, and B and C are the others.
+//! `tests/model_check` removes each rule in turn, and expects a counterexample or names the test
+//! that then fails. The comment of each safety rule has the order of events that it prevents.
+//! There, A is this member, and B and C are the others.
 
 use crate::decision::{Decision, Loss, Wait};
 use crate::facts::{Disk, Log, Reply, Testimony};
@@ -50,7 +51,8 @@ impl<A: Clone + Default + Ord> Rule<A> {
 }
 
 impl<A: Clone + Default + Ord> Admission<A> {
-    /// Prevents: A and B commit a write. A's log is damaged there. A votes for C, which lacks the write.
+    /// Prevents: A and B commit a write. A's log is damaged there. A votes for C, which lacks the
+    /// write.
     fn damaged(&self, _: &Log<A>) -> Ruling<A> {
         self.disk()?.damage.clone().map(|why| Decision::Fence(Loss::Damage(why)))
     }
@@ -64,18 +66,19 @@ impl<A: Clone + Default + Ord> Admission<A> {
             .then_some(Decision::Fence(Loss::LogDeleted))
     }
 
-    /// The member list is the one witness that outlasts a restart of all masters. A lone master may go back to any copy.
+    /// The member list is the one witness that outlasts a restart of all masters. A lone master may
+    /// go back to any copy.
     ///
-    /// Prevents: A's disk is copied while A is alone. B and C join, and commit a write. All stop, and the copy is put back. A
-    /// elects itself, and serves without the write.
+    /// Prevents: A's disk is copied while A is alone. B and C join, and commit a write. All stop,
+    /// and the copy is put back. A elects itself, and serves without the write.
     fn behind_list(&self, _: &Log<A>) -> Ruling<A> {
         let disk = self.disk()?;
         (disk.last.lacks(disk.listed) && !self.settings.listed.is_empty())
             .then_some(Decision::Fence(Loss::BehindList))
     }
 
-    /// Prevents: A loses `identity`, and joins another cluster. Its old entries have that cluster's terms and indexes, so
-    /// Raft keeps them.
+    /// Prevents: A loses `identity`, and joins another cluster. Its old entries have that cluster's
+    /// terms and indexes, so Raft keeps them.
     fn foreign_log(&self, _: &Log<A>) -> Ruling<A> {
         let disk = self.disk()?;
         (self.settings.granted.is_some() && disk.last.entries > 0)
@@ -108,9 +111,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
         (self.needs_id() && !members.is_empty()).then_some(Decision::Join(members))
     }
 
-    /// Members keep calling a lost voter. That is the only sign of a cluster for a master that knows no other.
+    /// Members keep calling a lost voter. That is the only sign of a cluster for a master that
+    /// knows no other.
     ///
-    /// Prevents: A founds a cluster alone, and B and C join. A loses its directory and its list, and founds a second one.
+    /// Prevents: A founds a cluster alone, and B and C join. A loses its directory and its list,
+    /// and founds a second one.
     fn listen_first(&self, _: &Log<A>) -> Ruling<A> {
         (self.needs_id() && !self.is_overdue && self.settings.founders.is_empty())
             .then_some(Decision::Wait(Wait::Callers))
@@ -127,8 +132,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
 
     /// Empty founders prove nothing about members that joined later.
     ///
-    /// Prevents: A founds a cluster alone, and B and C join. A is emptied while they are down. All founders are empty, so A
-    /// founds a second one.
+    /// Prevents: A founds a cluster alone, and B and C join. A is emptied while they are down. All
+    /// founders are empty, so A founds a second one.
     fn cluster_exists(&self, log: &Log<A>) -> Ruling<A> {
         let is_founder =
             |address: &A| self.settings.founders.iter().any(|(_, founder)| founder == address);
@@ -141,7 +146,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
             .then(|| Decision::Wait(Wait::Cluster(self.questions(log).into_iter().collect())))
     }
 
-    /// Prevents: A and B are emptied while C is down. They are a majority of the founders, and found a second cluster.
+    /// Prevents: A and B are emptied while C is down. They are a majority of the founders, and
+    /// found a second cluster.
     fn all_founders(&self, _: &Log<A>) -> Ruling<A> {
         self.founder()?;
         let addresses = self.settings.founders.iter().map(|(_, address)| address);
@@ -150,9 +156,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
         (!silent.is_empty()).then_some(Decision::Wait(Wait::Founders(silent)))
     }
 
-    /// Replies arrive at different times. Two equal rounds show that all founders were empty at one moment.
+    /// Replies arrive at different times. Two equal rounds show that all founders were empty at one
+    /// moment.
     ///
-    /// Prevents: A hears that B is empty. B and C found a cluster. C is emptied, and A hears that too. A founds a second one.
+    /// Prevents: A hears that B is empty. B and C found a cluster. C is emptied, and A hears that
+    /// too. A founds a second one.
     fn ask_twice(&self, _: &Log<A>) -> Ruling<A> {
         self.founder()?;
         let births = self.founder_births();
@@ -163,8 +171,9 @@ impl<A: Clone + Default + Ord> Admission<A> {
         self.founder().map(|_| Decision::Found(self.founder_births()))
     }
 
-    /// The log does not tell a removed member, for the leader stops sending it. A caller that this member does not know may
-    /// belong to the cluster that this one was restored from, and must not stop it.
+    /// The log does not tell a removed member, for the leader stops sending it. A caller that this
+    /// member does not know may belong to the cluster that this one was restored from, and must not
+    /// stop it.
     fn removed(&self, log: &Log<A>) -> Ruling<A> {
         let known = || log.masters.iter().map(|(_, address)| address).chain(self.configured());
         let mut peers =
@@ -175,7 +184,8 @@ impl<A: Clone + Default + Ord> Admission<A> {
 
     /// Committed entries never leave a log.
     ///
-    /// Prevents: A's disk is copied. A and B commit a write. The copy is put back. A votes for C, which lacks the write.
+    /// Prevents: A's disk is copied. A and B commit a write. The copy is put back. A votes for C,
+    /// which lacks the write.
     fn lost_entries(&self, log: &Log<A>) -> Ruling<A> {
         let mut remembered =
             self.testimonies().map(|(_, peer)| peer.you_stored).chain([self.stored]);
@@ -185,19 +195,19 @@ impl<A: Clone + Default + Ord> Admission<A> {
 
     /// A candidate stores its vote before it asks for others.
     ///
-    /// Prevents: A's disk is copied. A wins a term, and sends B an entry. The copy is put back. A wins the same term, and
-    /// writes another entry with that term and index.
+    /// Prevents: A's disk is copied. A wins a term, and sends B an entry. The copy is put back. A
+    /// wins the same term, and writes another entry with that term and index.
     fn lost_campaign(&self, log: &Log<A>) -> Ruling<A> {
         let mut votes = self.testimonies().map(|(_, peer)| peer.vote);
         let vote = votes.find(|vote| vote.candidate == self.id && vote.term > log.vote.term)?;
         self.is_checking().then_some(Decision::Fence(Loss::Campaign(vote.term)))
     }
 
-    /// The only voter has committed every change of its cluster, so it knows every id. A cluster that has replaced it has
-    /// forgotten its birth, and one of an earlier release has no lineage.
+    /// The only voter has committed every change of its cluster, so it knows every id. A cluster
+    /// that has replaced it has forgotten its birth, and one of an earlier release has no lineage.
     ///
-    /// Prevents: A's whole machine is copied while A is alone. B and C join. The copy is put back. A serves beside them for
-    /// ever.
+    /// Prevents: A's whole machine is copied while A is alone. B and C join. The copy is put back.
+    /// A serves beside them for ever.
     fn lost_member(&self, log: &Log<A>) -> Ruling<A> {
         let is_ours = |peer: &Testimony<A>| {
             self.is_founder_for(peer) || (log.lineage.is_some() && peer.lineage == log.lineage)
@@ -207,17 +217,18 @@ impl<A: Clone + Default + Ord> Admission<A> {
         (log.is_ready && log.is_only_voter).then_some(Decision::Fence(Loss::Member(peer.id?)))
     }
 
-    /// A member cannot serve alone, so it loses nothing by waiting for witnesses that its log does not name.
+    /// A member cannot serve alone, so it loses nothing by waiting for witnesses that its log does
+    /// not name.
     ///
-    /// Prevents: a copy of A is put back, and starts before its network. The wait for witnesses passes. A then meets C first,
-    /// and votes for it.
+    /// Prevents: a copy of A is put back, and starts before its network. The wait for witnesses
+    /// passes. A then meets C first, and votes for it.
     fn alone(&self, log: &Log<A>) -> Ruling<A> {
         let is_alone = self.is_checking() && !self.has_contact(log);
         is_alone.then(|| Decision::Wait(Wait::Contact(self.questions(log).into_iter().collect())))
     }
 
-    /// Prevents: A and B commit a write, and an older copy of A is put back. C answers first, and gets A's vote before B's
-    /// answer arrives.
+    /// Prevents: A and B commit a write, and an older copy of A is put back. C answers first, and
+    /// gets A's vote before B's answer arrives.
     fn await_witnesses(&self, log: &Log<A>) -> Ruling<A> {
         if !self.is_checking() || self.is_overdue {
             return None;
@@ -229,10 +240,11 @@ impl<A: Clone + Default + Ord> Admission<A> {
         (!silent.is_empty()).then_some(Decision::Wait(Wait::Witnesses(silent)))
     }
 
-    /// Nobody remembers the votes that this member gave. But each of its candidates has a vote that is at least as high.
+    /// Nobody remembers the votes that this member gave. But each of its candidates has a vote that
+    /// is at least as high.
     ///
-    /// Prevents: C leads. A's disk is copied. A elects B, and the copy is put back. A stores C's next entry, so C commits a
-    /// write that B then overwrites.
+    /// Prevents: C leads. A's disk is copied. A elects B, and the copy is put back. A stores C's
+    /// next entry, so C commits a write that B then overwrites.
     fn admit(&self, log: &Log<A>) -> Ruling<A> {
         let votes = self
             .testimonies()

@@ -1,4 +1,5 @@
-//! Tests of the rules that shorten a wait or help outside the fault model. `tests/model_check` covers the others.
+//! Tests of the rules that shorten a wait or help outside the fault model. `tests/model_check`
+//! covers the others.
 
 use crate::*;
 

@@ -14,8 +14,8 @@ const RESERVED_VERSIONS: usize = 1 << 26;
 
 /// Appends to a vector whose final length is unknown.
 ///
-/// With small keys the vector is as large as the store, and each doubling would hold a second copy. Reserved addresses take no memory
-/// until they are written.
+/// With small keys the vector is as large as the store, and each doubling would hold a second copy.
+/// Reserved addresses take no memory until they are written.
 pub(crate) fn push_version(versions: &mut Vec<Version>, version: Version) {
     if versions.len() == FEW_VERSIONS {
         // An error: the address space is limited, and the vector goes on doubling.
@@ -37,7 +37,8 @@ pub struct Contents {
     pub revocations: Vec<Revocation>,
     /// The lineage of the cluster that it was taken from, if that had one.
     pub lineage: Option<Lineage>,
-    /// The history of objects, when the backup has it and it was [asked for](crate::Reader::with_history).
+    /// The history of objects, when the backup has it and it was [asked
+    /// for](crate::Reader::with_history).
     pub history: Option<SpooledHistory>,
 }
 
@@ -50,8 +51,9 @@ pub enum Keep {
     Metadata,
 }
 
-/// The amount by which a restore raises all revisions, as `etcdutl snapshot restore --bump-revision` does. Clients may have
-/// seen revisions from after the backup; raised far enough, all restored revisions are higher.
+/// The amount by which a restore raises all revisions, as
+/// `etcdutl snapshot restore --bump-revision` does. Clients may have seen revisions from after the
+/// backup; raised far enough, all restored revisions are higher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionBump(pub Revision);
 
@@ -62,8 +64,8 @@ impl Default for RevisionBump {
 }
 
 impl Contents {
-    /// Raises all revisions by the same amount, and marks the ones before as compacted: clients that watch from an earlier
-    /// revision have to list again.
+    /// Raises all revisions by the same amount, and marks the ones before as compacted: clients
+    /// that watch from an earlier revision have to list again.
     ///
     /// # Errors
     /// [`Error::TooFar`].

@@ -1,7 +1,8 @@
 //! Frames of a backup file, which follow its 16 bytes of magic.
 //!
-//! A frame has a kind (1 byte), the length of its body (4 bytes), a CRC-32C (4 bytes) and the body. Numbers are
-//! little-endian. The checksum covers the offset of the frame too, so that frames cannot change places.
+//! A frame has a kind (1 byte), the length of its body (4 bytes), a CRC-32C (4 bytes) and the body.
+//! Numbers are little-endian. The checksum covers the offset of the frame too, so that frames
+//! cannot change places.
 
 use std::io::{self, Read};
 

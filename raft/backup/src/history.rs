@@ -20,7 +20,8 @@ pub(crate) enum HistoryFrame {
     Coverage(pb::Coverage),
 }
 
-/// The frame that follows the change at `after`; `None` when there is no history of the snapshot's past. Blocks.
+/// The frame that follows the change at `after`; `None` when there is no history of the snapshot's
+/// past. Blocks.
 pub(crate) fn next_frame(
     table: &dyn HistoryTable,
     snapshot: &Snapshot,

@@ -1,7 +1,7 @@
 //! The history of objects between reading a backup and restoring it.
 //!
-//! It may be far larger than memory, and nothing is restored before the whole backup is verified. So its frames wait in a scratch
-//! file, which has no name and ends with the process.
+//! It may be far larger than memory, and nothing is restored before the whole backup is verified.
+//! So its frames wait in a scratch file, which has no name and ends with the process.
 
 use std::fs::File;
 use std::io::{self, Seek, Write};
@@ -59,7 +59,8 @@ pub struct SpooledHistory {
 }
 
 impl SpooledHistory {
-    /// Hands over the whole history in small batches, the coverage last. Memory holds one frame. Blocks.
+    /// Hands over the whole history in small batches, the coverage last. Memory holds one frame.
+    /// Blocks.
     ///
     /// # Errors
     /// Those of the scratch file, and of `write`.
@@ -96,7 +97,8 @@ impl SpooledHistory {
     }
 }
 
-/// The clock may have stepped back between two batches, so `last_timed` carries the last change with a time to the next one.
+/// The clock may have stepped back between two batches, so `last_timed` carries the last change
+/// with a time to the next one.
 fn batch(changes: &[(Change, Replaced)], last_timed: &mut Option<Change>) -> HistoryDelta {
     let timed = changes
         .iter()

@@ -1,12 +1,13 @@
 //! Backups: in Trireme's own format, and as snapshots of etcd.
 //!
-//! A backup is written from a snapshot in memory, so that it delays no request. It is written and read as a stream, so that
-//! its size does not matter.
+//! A backup is written from a snapshot in memory, so that it delays no request. It is written and
+//! read as a stream, so that its size does not matter.
 //!
 //! Invariants:
 //! - a backup is of one revision;
 //! - a truncated, altered or recombined file is refused, and the error names the position;
-//! - values that are encrypted in the store are encrypted in Trireme's format, and no key is in it in plain text;
+//! - values that are encrypted in the store are encrypted in Trireme's format, and no key is in it
+//!   in plain text;
 //! - equal snapshots give equal files, but for nonces.
 
 mod bbolt;

@@ -81,7 +81,8 @@ impl<R: Read> Reader<R> {
         Ok(reader)
     }
 
-    /// Keeps the history of objects in a scratch file in this directory. Without one, the history is verified and dropped.
+    /// Keeps the history of objects in a scratch file in this directory. Without one, the history
+    /// is verified and dropped.
     #[must_use]
     pub fn with_history(self, scratch_dir: Option<PathBuf>) -> Self {
         Self { spool: scratch_dir.map(HistorySpool::new), ..self }

@@ -1,6 +1,7 @@
 //! Point-in-time recovery: replays segments on the contents of a full backup.
 //!
-//! Segments may overlap each other and the backup, as they do after a failover. Each revision is applied once, and whole.
+//! Segments may overlap each other and the backup, as they do after a failover. Each revision is
+//! applied once, and whole.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,8 @@ use crate::read::revocations;
 use crate::segment::Record;
 use crate::{Contents, Error, Segment, Version};
 
-/// Stands in for a lease that began and ended within one segment, and so lived for about this long at most.
+/// Stands in for a lease that began and ended within one segment, and so lived for about this long
+/// at most.
 const SHORT_LEASE: Lease = Lease { ttl_s: 5, grant: 0 };
 
 /// The state of a replay.
@@ -30,7 +32,8 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Begins with a full backup and its time, and ends at `last`. Segments have no history of objects, so that is dropped.
+    /// Begins with a full backup and its time, and ends at `last`. Segments have no history of
+    /// objects, so that is dropped.
     pub fn new(mut contents: Contents, time_us: i64, last: Revision) -> Self {
         contents.history = None;
         let mut positions = BTreeMap::new();
@@ -52,7 +55,8 @@ impl Replay {
     /// Applies the changes of a segment that are new, and not after the restore point.
     ///
     /// # Errors
-    /// When the segment does not continue the replay, or has an invalid record. The replay must be discarded then.
+    /// When the segment does not continue the replay, or has an invalid record. The replay must be
+    /// discarded then.
     pub fn apply(&mut self, segment: Segment) -> Result<(), Error> {
         let start = self.revision();
         let trailer = &segment.trailer;

@@ -1,6 +1,7 @@
 //! Segments of a continuous backup: the changes between two revisions, each with its time.
 //!
-//! A segment has the frames of a backup: compressed records, and then a trailer, without which it is refused.
+//! A segment has the frames of a backup: compressed records, and then a trailer, without which it
+//! is refused.
 
 use std::io::Read;
 

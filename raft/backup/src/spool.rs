@@ -1,6 +1,7 @@
 //! Writing a backup from entries that arrive one at a time, in any order.
 //!
-//! The header comes first and names the highest revision, which is known last. So the entries wait in a scratch file.
+//! The header comes first and names the highest revision, which is known last. So the entries wait
+//! in a scratch file.
 
 use std::io::{self, BufReader, Read, Seek, Write};
 

@@ -13,7 +13,8 @@ use crate::frame::{self, FrameKind, MAGIC};
 use crate::history::{self, HistoryFrame};
 use crate::messages::{HeaderExtension, lineage_ids, payload_message};
 
-/// Approximate size of a frame of entries: large enough to make its header negligible. One entry may be larger.
+/// Approximate size of a frame of entries: large enough to make its header negligible. One entry
+/// may be larger.
 pub(crate) const FRAME_BYTES: usize = 256 << 10;
 /// Number of leases in a frame.
 const FRAME_LEASES: usize = 10_000;
@@ -57,7 +58,8 @@ enum Stage {
 }
 
 impl Backup {
-    /// A backup of a snapshot. Encrypted values are encrypted anew, with the newest of the cluster's keys.
+    /// A backup of a snapshot. Encrypted values are encrypted anew, with the newest of the
+    /// cluster's keys.
     pub fn new(snapshot: Snapshot, keyring: Arc<dyn Keyring>, origin: Origin) -> Self {
         let stage = Stage::Header(origin);
         Self {
@@ -73,8 +75,8 @@ impl Backup {
         }
     }
 
-    /// The same with the history of objects, if there is a table. When that cannot be read the file has no end, and so is
-    /// refused by every reader.
+    /// The same with the history of objects, if there is a table. When that cannot be read the file
+    /// has no end, and so is refused by every reader.
     #[must_use]
     pub fn with_history(self, history: Option<Arc<dyn HistoryTable>>) -> Self {
         Self { history, ..self }

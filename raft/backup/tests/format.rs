@@ -195,7 +195,8 @@ async fn frames_in_another_order_are_refused() {
     assert!(read(&[&file[..16], &frames.concat()].concat()).is_err());
 }
 
-/// A store with puts, a transaction, a lease, a Secret and deletions, and its state before and after each of them.
+/// A store with puts, a transaction, a lease, a Secret and deletions, and its state before and
+/// after each of them.
 async fn changed() -> (Arc<dyn Store>, Vec<Snapshot>) {
     let store: Arc<dyn Store> = Solo::new();
     let put = |keys: &[&'static str], lease| {

@@ -56,8 +56,8 @@ pub(crate) fn number(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_be_bytes)
 }
 
-/// Prepends a checksum. It covers the position of the record too (a log index, a revision), so that a record in the wrong
-/// position is found.
+/// Prepends a checksum. It covers the position of the record too (a log index, a revision), so that
+/// a record in the wrong position is found.
 pub(crate) fn add_checksum(position: u64, bytes: &[u8]) -> Vec<u8> {
     let mut stored = Vec::with_capacity(4 + bytes.len());
     stored.extend_from_slice(&checksum(position, bytes).to_le_bytes());

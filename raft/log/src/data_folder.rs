@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 
 use crate::Error;
 
-/// A data folder, locked until the value is dropped. The kernel releases the lock of a process that dies.
+/// A data folder, locked until the value is dropped. The kernel releases the lock of a process that
+/// dies.
 #[derive(Debug)]
 pub struct DataFolder {
     path: PathBuf,
@@ -47,8 +48,8 @@ impl DataFolder {
     }
 }
 
-/// Creates a folder with its parents, and syncs the folders above: a synced file survives a power failure only when the names
-/// that lead to it do.
+/// Creates a folder with its parents, and syncs the folders above: a synced file survives a power
+/// failure only when the names that lead to it do.
 ///
 /// # Errors
 /// When it cannot be created, or its parent not be synced.
@@ -57,7 +58,8 @@ pub fn make_folder(path: &Path) -> Result<(), Error> {
     let path = fs::canonicalize(path).map_err(Error::file(path))?;
     // Side by side, because each takes up to half a second on a slow disk.
     std::thread::scope(|scope| {
-        // Folders further up may be new too. One that this process may not open was not created here.
+        // Folders further up may be new too. One that this process may not open was not created
+        // here.
         for folder in path.ancestors().skip(2) {
             scope.spawn(move || drop(sync(folder)));
         }

@@ -1,4 +1,5 @@
-//! The handle of a RocksDB database in a folder of its own. The folder of an obsolete one is removed after its last use.
+//! The handle of a RocksDB database in a folder of its own. The folder of an obsolete one is
+//! removed after its last use.
 
 use std::fs;
 use std::ops::Deref;
@@ -10,8 +11,9 @@ use rocksdb::DB;
 use crate::history_table::Expiry;
 use crate::memory_limit;
 
-/// An open database. An installed snapshot can make it obsolete while a checkpoint, a compaction or a read of history is
-/// under way: these finish, and the files stay until the last handle is dropped.
+/// An open database. An installed snapshot can make it obsolete while a checkpoint, a compaction or
+/// a read of history is under way: these finish, and the files stay until the last handle is
+/// dropped.
 pub(crate) struct Database {
     /// `None` only during the drop.
     db: Option<DB>,
@@ -52,15 +54,17 @@ impl Drop for Database {
     }
 }
 
-/// Size of the block cache. Readers find nearly everything decoded in memory; blocks are read from disk once.
+/// Size of the block cache. Readers find nearly everything decoded in memory; blocks are read from
+/// disk once.
 const CACHE_BYTES: usize = 2 << 20;
 
-/// Tables are handed to the disk in pieces of this size while they are written. In one piece at the end they would hold up the
-/// syncs of the log.
+/// Tables are handed to the disk in pieces of this size while they are written. In one piece at the
+/// end they would hold up the syncs of the log.
 pub(crate) const WRITE_BACK_BYTES: u64 = 1 << 20;
 
-/// Writes stop when this many memtables wait for their flush. A flush makes about eight syncs, which take seconds on a slow disk, and
-/// a burst of large values must not wait for them. A disk that keeps up needs two.
+/// Writes stop when this many memtables wait for their flush. A flush makes about eight syncs,
+/// which take seconds on a slow disk, and a burst of large values must not wait for them. A disk
+/// that keeps up needs two.
 const MEMTABLES_MAX: u8 = 8;
 
 /// The number of memtables that this process has the memory for.
@@ -68,12 +72,14 @@ pub(crate) fn memtables() -> i32 {
     memory_limit::buffers(MEMTABLES_MAX).into()
 }
 
-/// Bounds the two files that RocksDB appends to at every flush: by default, its `LOG` grows for ever, and its manifest to 1 GiB.
+/// Bounds the two files that RocksDB appends to at every flush: by default, its `LOG` grows for
+/// ever, and its manifest to 1 GiB.
 pub(crate) fn limit_bookkeeping(options: &mut rocksdb::Options) {
     options.set_keep_log_file_num(2);
     // The messages of the last few dozen flushes.
     options.set_max_log_file_size(512 << 10);
-    // Every checkpoint copies the manifest. A new one lists all tables, which for 100 GB takes about a third of this.
+    // Every checkpoint copies the manifest. A new one lists all tables, which for 100 GB takes
+    // about a third of this.
     options.set_max_manifest_file_size(16 << 20);
 }
 

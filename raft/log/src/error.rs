@@ -52,8 +52,8 @@ pub enum Error {
         /// The revision of the record.
         revision: u64,
     },
-    /// The log's database has met a damaged block and accepts no more writes. The next start finds out whether live records
-    /// are damaged.
+    /// The log's database has met a damaged block and accepts no more writes. The next start finds
+    /// out whether live records are damaged.
     #[error(
         "the log's database accepts no more writes ({why}); the next start rebuilds it from its live records"
     )]
@@ -78,8 +78,8 @@ impl Error {
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Damaged { .. } | Self::TailLost { .. } => true,
-            // A missing file, or a manifest that lacks column families, is damage too. RocksDB's C interface gives errors as
-            // text only: this is the one place that reads it.
+            // A missing file, or a manifest that lacks column families, is damage too. RocksDB's C
+            // interface gives errors as text only: this is the one place that reads it.
             Self::Database(error) => {
                 let missing = ["No such file or directory", "Column family not found"];
                 error.kind() == rocksdb::ErrorKind::Corruption

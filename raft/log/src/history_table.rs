@@ -1,8 +1,10 @@
-//! The table of the objects' history: in the state's database, so that it is flushed and sent with the state.
+//! The table of the objects' history: in the state's database, so that it is flushed and sent with
+//! the state.
 //!
-//! The rows of changes have a column family to themselves. They come in ascending order, so RocksDB moves their files and
-//! never writes them again, and they expire as whole files. The rows of the indexes are among the state's marks, and expire
-//! when RocksDB merges them. No row is deleted for its age: that would cost more than writing it.
+//! The rows of changes have a column family to themselves. They come in ascending order, so RocksDB
+//! moves their files and never writes them again, and they expire as whole files. The rows of the
+//! indexes are among the state's marks, and expire when RocksDB merges them. No row is deleted for
+//! its age: that would cost more than writing it.
 
 use std::sync::{Arc, PoisonError, RwLock, RwLockWriteGuard};
 
@@ -18,14 +20,17 @@ use rocksdb::{
 use crate::state_format::{HISTORY, META, VERSIONS, family, read_record, version_key};
 use crate::{Error, database};
 
-/// Sorted runs of the indexes before some are merged. Fewer make a seek quicker, and a row is written more often.
+/// Sorted runs of the indexes before some are merged. Fewer make a seek quicker, and a row is
+/// written more often.
 const INDEX_RUNS: i32 = 8;
-/// A file of changes below this size comes from a flush that other writes, such as heartbeats, have caused.
+/// A file of changes below this size comes from a flush that other writes, such as heartbeats, have
+/// caused.
 const SMALL_FILE_BYTES: usize = 128 << 10;
 /// So many small files are merged: each is held open.
 const SMALL_FILES_MAX: usize = 32;
 
-/// The revision up to which rows may leave the files. The floor on the disk is never below it, so a crash misses none.
+/// The revision up to which rows may leave the files. The floor on the disk is never below it, so a
+/// crash misses none.
 #[derive(Clone, Default)]
 pub(crate) struct Expiry(Arc<RwLock<Revision>>);
 
@@ -41,7 +46,8 @@ impl Expiry {
     /// The options of the family with the indexes.
     pub(crate) fn options_of_indexes(&self, options: Options) -> Options {
         let mut options = self.options(options);
-        // Each flush adds a few rows all over the key space: by levels, a whole level would be written again for them.
+        // Each flush adds a few rows all over the key space: by levels, a whole level would be
+        // written again for them.
         options.set_compaction_style(DBCompactionStyle::Universal);
         options.set_level_zero_file_num_compaction_trigger(INDEX_RUNS);
         options
@@ -49,7 +55,8 @@ impl Expiry {
 
     fn options(&self, mut options: Options) -> Options {
         let mut tables = database::small_cache();
-        // A file's index is read through the cache, but for a top level of some hundred bytes: memory does not grow with history.
+        // A file's index is read through the cache, but for a top level of some hundred bytes:
+        // memory does not grow with history.
         tables.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
         options.set_block_based_table_factory(&tables);
         let expiry = self.clone();
@@ -69,12 +76,14 @@ impl Expiry {
         StoredRows::of(db)
     }
 
-    /// No rows are opened until the result is dropped: they would see a part of what is taken away meanwhile.
+    /// No rows are opened until the result is dropped: they would see a part of what is taken away
+    /// meanwhile.
     pub(crate) fn hold_readers(&self) -> RwLockWriteGuard<'_, Revision> {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets go of the rows up to the floor that was last flushed, and removes the files that have no others.
+    /// Lets go of the rows up to the floor that was last flushed, and removes the files that have
+    /// no others.
     pub(crate) fn advance(&self, db: &DB) -> Result<(), Error> {
         let mut flushed = ReadOptions::default();
         flushed.set_read_tier(ReadTier::Persisted);
@@ -126,7 +135,8 @@ pub(crate) struct StoredRows<'a> {
 impl<'a> StoredRows<'a> {
     /// For a database from which no row is taken meanwhile; else [`Expiry::rows`].
     pub(crate) fn of(db: &'a DB) -> Self {
-        // In this order, each row of an index finds its change. RocksDB's snapshots are no way: the end of one has files written again.
+        // In this order, each row of an index finds its change. RocksDB's snapshots are no way: the
+        // end of one has files written again.
         let [indexes, changes] = [META, HISTORY].map(|name| db.raw_iterator_cf(family(db, name)));
         Self { changes, indexes, failure: None }
     }

@@ -15,8 +15,8 @@ pub struct Identity {
     pub cluster: String,
     /// Id of the member; 0 until it is assigned.
     pub member: u64,
-    /// A random number from the first use of the folder: tells it from one that was emptied and used again.
-    /// It is 0 in a folder that an installer has prepared for a new member.
+    /// A random number from the first use of the folder: tells it from one that was emptied and
+    /// used again. It is 0 in a folder that an installer has prepared for a new member.
     pub birth: u64,
 }
 
@@ -50,7 +50,8 @@ impl Identity {
         data_folder::replace(&folder.join(FILE), self.text().as_bytes())
     }
 
-    /// The text of the file. The checksum protects the id: with a wrong one this member would vote as another.
+    /// The text of the file. The checksum protects the id: with a wrong one this member would vote
+    /// as another.
     fn text(&self) -> String {
         let text =
             format!("cluster {}\nmember {}\nbirth {}\n", self.cluster, self.member, self.birth);

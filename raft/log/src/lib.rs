@@ -1,14 +1,17 @@
-//! A member's storage: the Raft log and vote, the applied state, and checkpoints of it. The sole user of RocksDB.
+//! A member's storage: the Raft log and vote, the applied state, and checkpoints of it. The sole
+//! user of RocksDB.
 //!
-//! Log and state are two databases: in one, the state's writes would queue behind the log's fsync. The log is synced for
-//! every acknowledged append. The state has no write-ahead log. It is flushed now and then, atomically with its last applied
-//! index; after a crash the missing entries are applied again from the log.
+//! Log and state are two databases: in one, the state's writes would queue behind the log's fsync.
+//! The log is synced for every acknowledged append. The state has no write-ahead log. It is flushed
+//! now and then, atomically with its last applied index; after a crash the missing entries are
+//! applied again from the log.
 //!
 //! Invariants:
 //! - an append is reported as done only when it is on disk;
 //! - log indexes are contiguous; a record with a wrong checksum is reported, never served;
 //! - every format begins with a version, and an unknown version is refused;
-//! - the state on disk is always that of one applied index. Tombstones above its revision do not count, and a start removes them.
+//! - the state on disk is always that of one applied index. Tombstones above its revision do not
+//!   count, and a start removes them.
 
 pub mod codec;
 mod data_folder;

@@ -1,6 +1,7 @@
 //! The Raft log and vote on disk.
 //!
-//! Appends are written to memory and made durable by [`Log::sync`]. One sync serves all appends that wait for it.
+//! Appends are written to memory and made durable by [`Log::sync`]. One sync serves all appends
+//! that wait for it.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -59,8 +60,8 @@ struct Unsynced {
 /// Called after every sync with its duration.
 pub type OnSync = Box<dyn Fn(Duration) + Send + Sync>;
 
-/// The Raft log. Appends are readable at once, and durable when [`Log::sync`] calls their callback. All other writes are
-/// durable when they return.
+/// The Raft log. Appends are readable at once, and durable when [`Log::sync`] calls their callback.
+/// All other writes are durable when they return.
 pub struct Log {
     folder: PathBuf,
     db: DB,
@@ -68,15 +69,16 @@ pub struct Log {
     on_sync: OnceLock<OnSync>,
     tail: Mutex<TailMarker>,
     prefill: Mutex<Prefill>,
-    /// Number of the last write. It is locked during a write, so that the database has the writes in the order of their
-    /// numbers.
+    /// Number of the last write. It is locked during a write, so that the database has the writes
+    /// in the order of their numbers.
     writes: Mutex<u64>,
     bytes_appended: AtomicU64,
     /// No record has a higher index.
     last_index: AtomicU64,
 }
 
-/// Locks a mutex. A panic cannot leave the data of these half-changed, so that poisoning is ignored.
+/// Locks a mutex. A panic cannot leave the data of these half-changed, so that poisoning is
+/// ignored.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -186,12 +188,13 @@ impl Log {
         let _ = self.on_sync.set(callback);
     }
 
-    /// Appends records with contiguous indexes, and saves the committed log id if given, which must be of an earlier record.
-    /// Writes to memory only: the records are readable when this returns, and durable when the next [`Log::sync`] calls
-    /// `done`. A failed write calls `done` at once.
+    /// Appends records with contiguous indexes, and saves the committed log id if given, which must
+    /// be of an earlier record. Writes to memory only: the records are readable when this returns,
+    /// and durable when the next [`Log::sync`] calls `done`. A failed write calls `done` at once.
     ///
     /// # Panics
-    /// When the indexes have a gap, or a record would replace one that was not truncated, and so may be acknowledged.
+    /// When the indexes have a gap, or a record would replace one that was not truncated, and so
+    /// may be acknowledged.
     pub fn append(&self, records: &[(u64, Bytes)], committed: Option<&[u8]>, done: AppendCallback) {
         let mut batch = WriteBatch::default();
         let mut bytes = 0;
@@ -236,7 +239,8 @@ impl Log {
     }
 
     fn sync_up_to(&self, waiting: &[Unsynced]) -> Result<(), Error> {
-        // The bug spares a new cluster's memberships: a member that loses one is fenced, and no client would see a lost write.
+        // The bug spares a new cluster's memberships: a member that loses one is fenced, and no
+        // client would see a lost write.
         if planted!(NoFsync) && waiting.iter().any(|append| append.index > Some(20)) {
             return Ok(());
         }
@@ -278,7 +282,8 @@ impl Log {
         lock(&self.tail).mark_write(number).map_err(Error::file(&self.folder))
     }
 
-    /// Reads the records from `from` to `to` (exclusive): at least one, and no more than fit `bytes_max`. May block.
+    /// Reads the records from `from` to `to` (exclusive): at least one, and no more than fit
+    /// `bytes_max`. May block.
     ///
     /// # Errors
     /// When a record is damaged or missing.
@@ -309,8 +314,8 @@ impl Log {
         Ok(records)
     }
 
-    /// Checks about `bytes_max` bytes of records from an index on. Returns the bytes read and the next index, `None` at the
-    /// end. Records that are purged meanwhile are skipped. Blocks.
+    /// Checks about `bytes_max` bytes of records from an index on. Returns the bytes read and the
+    /// next index, `None` at the end. Records that are purged meanwhile are skipped. Blocks.
     ///
     /// # Errors
     /// When a record is damaged or missing, or cannot be read.
@@ -340,7 +345,8 @@ impl Log {
     pub fn truncate_after(&self, index: u64) -> Result<(), Error> {
         // A later sync of earlier appends would raise the marker again.
         self.sync();
-        // The marker first: after a crash in between, the log is longer than the marker says, which is harmless.
+        // The marker first: after a crash in between, the log is longer than the marker says, which
+        // is harmless.
         lock(&self.tail).lower(index).map_err(Error::file(&self.folder))?;
         let mut batch = WriteBatch::default();
         self.last_index.fetch_min(index, Ordering::Relaxed);
@@ -372,7 +378,8 @@ impl Log {
         self.write_through(batch)
     }
 
-    /// Saves the committed log id, a hint for a faster start. It is durable after the next sync of an append.
+    /// Saves the committed log id, a hint for a faster start. It is durable after the next sync of
+    /// an append.
     ///
     /// # Errors
     /// When the write fails.

@@ -40,8 +40,8 @@ pub(crate) fn purged_up_to(db: &DB) -> Result<u64, Error> {
     Ok(purge_mark(db)?.map_or(0, |(index, _)| index))
 }
 
-/// Checks the live records, and visits each with its index, as it is stored. It starts behind the purged ones, whose remains are not
-/// read. Returns the first and last index.
+/// Checks the live records, and visits each with its index, as it is stored. It starts behind the
+/// purged ones, whose remains are not read. Returns the first and last index.
 pub(crate) fn check_records(
     db: &DB,
     purged: u64,

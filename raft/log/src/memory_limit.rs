@@ -2,12 +2,14 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Each kind of buffer gets one more for so much memory: two on the smallest master that is supported.
+/// Each kind of buffer gets one more for so much memory: two on the smallest master that is
+/// supported.
 const BYTES_PER_BUFFER: u64 = 128 << 20;
 
 static LIMIT_BYTES: AtomicU64 = AtomicU64::new(u64::MAX);
 
-/// Sets the memory of this process for the databases that are opened later. Without it, buffers have their largest size.
+/// Sets the memory of this process for the databases that are opened later. Without it, buffers
+/// have their largest size.
 pub fn set_memory_limit(bytes: u64) {
     LIMIT_BYTES.store(bytes, Ordering::Relaxed);
 }

@@ -1,9 +1,10 @@
 //! Repair of the log's database: copies the live records into a new one.
 //!
-//! RocksDB refuses all writes after it has met a damaged block in a compaction, even when the block holds only purged
-//! records. A restart alone does not help: the next compaction meets the block again. So a failed write leaves a mark, and
-//! the next start copies the live records, with their checksums verified, into a new database that replaces the old one.
-//! Damage to live records is an error, as at any start.
+//! RocksDB refuses all writes after it has met a damaged block in a compaction, even when the block
+//! holds only purged records. A restart alone does not help: the next compaction meets the block
+//! again. So a failed write leaves a mark, and the next start copies the live records, with their
+//! checksums verified, into a new database that replaces the old one. Damage to live records is an
+//! error, as at any start.
 
 use std::fs::{self, File};
 use std::io;
@@ -38,7 +39,8 @@ pub(crate) fn on_failed_write(folder: &Path, error: Error) -> Error {
     }
 }
 
-/// Repairs the database in a log's folder if requested. A crash at any step is harmless: the next start goes on. Blocks.
+/// Repairs the database in a log's folder if requested. A crash at any step is harmless: the next
+/// start goes on. Blocks.
 ///
 /// # Errors
 /// When live records are damaged, or the disk fails.

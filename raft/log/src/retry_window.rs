@@ -1,7 +1,8 @@
-//! The retry window on disk. Each log entry writes one record of outcomes for each boot, and each boot has a low-water mark.
+//! The retry window on disk. Each log entry writes one record of outcomes for each boot, and each
+//! boot has a low-water mark.
 //!
-//! An entry with a thousand commands thus writes and later deletes a record or two. A record for each outcome would cost more
-//! than the versions themselves.
+//! An entry with a thousand commands thus writes and later deletes a record or two. A record for
+//! each outcome would cost more than the versions themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,8 +12,8 @@ use rocksdb::{ColumnFamily, DB, IteratorMode, WriteBatch};
 use crate::codec::number;
 use crate::{Error, codec};
 
-/// The keys of the stored records, so that they can be deleted without a read. They are deleted one by one: RocksDB takes
-/// quadratic time to flush many range tombstones.
+/// The keys of the stored records, so that they can be deleted without a read. They are deleted one
+/// by one: RocksDB takes quadratic time to flush many range tombstones.
 #[derive(Default)]
 pub(crate) struct StoredWindow {
     boots: BTreeMap<u64, Boot>,
@@ -88,7 +89,8 @@ impl StoredWindow {
                 }
             }
         }
-        // A record may begin below its boot's mark. Those outcomes are dropped on all replicas, so here too.
+        // A record may begin below its boot's mark. Those outcomes are dropped on all replicas, so
+        // here too.
         for (boot, Boot { low_water, .. }) in &window.boots {
             state.load_low_water(*boot, *low_water);
         }

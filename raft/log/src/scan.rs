@@ -1,4 +1,5 @@
-//! Background scans: read databases in use a little at a time, to find damage in data that nobody reads.
+//! Background scans: read databases in use a little at a time, to find damage in data that nobody
+//! reads.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -37,8 +38,8 @@ pub(crate) fn uncached_reads() -> ReadOptions {
     options
 }
 
-/// Scans about `bytes_max` bytes from a position on. `hash_of` gives the contribution of a record to the hash of the live
-/// records.
+/// Scans about `bytes_max` bytes from a position on. `hash_of` gives the contribution of a record
+/// to the hash of the live records.
 fn scan(
     db: &DB,
     position: &mut ScanPosition,
@@ -65,7 +66,8 @@ fn scan(
 }
 
 impl StateStore {
-    /// Scans about `bytes_max` bytes of the state from a position on, and checks every record. Blocks.
+    /// Scans about `bytes_max` bytes of the state from a position on, and checks every record.
+    /// Blocks.
     ///
     /// # Errors
     /// When a record is damaged, or cannot be read.
@@ -73,7 +75,8 @@ impl StateStore {
         let db = self.db();
         // The state changes during the scan, so that a hash would mean nothing.
         match scan(&db, position, bytes_max, |_, _, _| Ok(0)) {
-            // An installed snapshot has replaced the state meanwhile: damage to the old one does not matter.
+            // An installed snapshot has replaced the state meanwhile: damage to the old one does
+            // not matter.
             Err(_) if !Arc::ptr_eq(&db, &self.db()) => Ok(ScanStep { bytes: 0, is_last: true }),
             scanned => scanned,
         }
@@ -92,8 +95,8 @@ impl CheckpointReader {
         open_checkpoint(path).map(Self)
     }
 
-    /// Scans the checkpoint like [`StateStore::scan`]. At the end it compares the hash of the live records with the stored
-    /// one.
+    /// Scans the checkpoint like [`StateStore::scan`]. At the end it compares the hash of the live
+    /// records with the stored one.
     ///
     /// # Errors
     /// Those of [`StateStore::scan`], and when the hash is wrong.
@@ -111,14 +114,16 @@ impl CheckpointReader {
     }
 }
 
-/// Drops the files of a folder from the page cache, so that the next read is from disk. Data that is not on disk yet stays.
+/// Drops the files of a folder from the page cache, so that the next read is from disk. Data that
+/// is not on disk yet stays.
 ///
 /// # Errors
 /// When the folder cannot be read.
 pub fn drop_page_cache(folder: &Path) -> Result<(), Error> {
     for entry in fs::read_dir(folder).map_err(Error::file(folder))? {
         let path = entry.map_err(Error::file(folder))?.path();
-        // A file that is deleted meanwhile needs no read; one that stays cached is read from memory.
+        // A file that is deleted meanwhile needs no read; one that stays cached is read from
+        // memory.
         if let Ok(file) = File::open(&path) {
             let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
         }

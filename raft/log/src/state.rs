@@ -1,4 +1,5 @@
-//! The applied state on disk: opening, writes, compaction, checkpoints, and the installation of received ones.
+//! The applied state on disk: opening, writes, compaction, checkpoints, and the installation of
+//! received ones.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,33 +34,39 @@ use crate::{Error, codec, data_folder, version_reader, wal};
 /// Size of a memtable. Small ones bound the memory of a member.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
 
-/// About what a write adds to a batch beside its version: its change in the history, and its outcome.
+/// About what a write adds to a batch beside its version: its change in the history, and its
+/// outcome.
 const BESIDE_VERSION_BYTES: usize = 512;
 
 /// The tombstones of bulk deletions are written in batches of this size, a fraction of a memtable.
 const TOMBSTONE_BATCH_BYTES: usize = 1 << 20;
 
-/// Versions are read in long runs, and neighbours are alike: large blocks compress to a fraction, in less time.
+/// Versions are read in long runs, and neighbours are alike: large blocks compress to a fraction,
+/// in less time.
 const VERSION_BLOCK_BYTES: usize = 32 << 10;
 
-/// The buffer of a table that is written, which is what RocksDB begins with. Each doubling would copy it into fresh pages.
+/// The buffer of a table that is written, which is what RocksDB begins with. Each doubling would
+/// copy it into fresh pages.
 const FILE_BUFFER_BYTES: u64 = 64 << 10;
 
-/// With any limit of open files, RocksDB opens a table when it is read, and not all at once. This is the lowest that it takes.
+/// With any limit of open files, RocksDB opens a table when it is read, and not all at once. This
+/// is the lowest that it takes.
 const LAZY_OPEN_FILES: i32 = 20;
 
 /// The applied state on disk. All methods but those of [`History`] may block on the disk.
 ///
-/// The database is in one of the folders `state-<n>`. The file `current` names it, so that an installed snapshot replaces it
-/// atomically.
+/// The database is in one of the folders `state-<n>`. The file `current` names it, so that an
+/// installed snapshot replaces it atomically.
 pub struct StateStore {
     root: PathBuf,
     db: RwLock<Arc<Database>>,
     window: Mutex<StoredWindow>,
-    /// The log index and the revision of the last write or installed checkpoint; zeros before the first.
+    /// The log index and the revision of the last write or installed checkpoint; zeros before the
+    /// first.
     last_written: Mutex<(u64, Revision)>,
     on_unreadable: OnceLock<OnUnreadable>,
-    /// Held by a write of several batches, and by a checkpoint, which must not contain a part of one.
+    /// Held by a write of several batches, and by a checkpoint, which must not contain a part of
+    /// one.
     long_write: Mutex<()>,
     /// The state in memory. It is locked while a checkpoint is loaded, so that only one is.
     live: Mutex<Weak<WatchCache>>,
@@ -77,7 +84,8 @@ fn options() -> Options {
     options.set_block_based_table_factory(&database::small_cache());
     options.set_write_buffer_size(WRITE_BUFFER_BYTES);
     options.set_max_write_buffer_number(database::memtables());
-    // Versions are written in ascending order, and read at a start: compacting their tables early gains nothing.
+    // Versions are written in ascending order, and read at a start: compacting their tables early
+    // gains nothing.
     options.set_level_zero_file_num_compaction_trigger(12);
     options.set_level_zero_slowdown_writes_trigger(40);
     options.set_level_zero_stop_writes_trigger(64);
@@ -156,8 +164,9 @@ impl StateStore {
         Ok((store, state, applied))
     }
 
-    /// Sets the callback for damage: history cannot be read, or the database accepts no more writes. It must end the process,
-    /// for readers of damaged history wait for ever rather than get a page with a gap. Only the first call has an effect.
+    /// Sets the callback for damage: history cannot be read, or the database accepts no more
+    /// writes. It must end the process, for readers of damaged history wait for ever rather than
+    /// get a page with a gap. Only the first call has an effect.
     pub fn on_unreadable(&self, callback: OnUnreadable) {
         let _ = self.on_unreadable.set(callback);
     }
@@ -174,8 +183,9 @@ impl StateStore {
         self.db.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Writes the changes of a log entry with its index, atomically. They are in memory until [`StateStore::flush`] or a full
-    /// memtable brings them to disk. The entry must be durable in the local log before.
+    /// Writes the changes of a log entry with its index, atomically. They are in memory until
+    /// [`StateStore::flush`] or a full memtable brings them to disk. The entry must be durable in
+    /// the local log before.
     ///
     /// # Errors
     /// When the write fails.
@@ -243,8 +253,8 @@ impl StateStore {
         self.report_damage(db.write_opt(batch, &unlogged()).map_err(Error::from))
     }
 
-    /// Calls the callback when an operation failed because of damage. A restart alone would go on until the next compaction
-    /// meets the damage again.
+    /// Calls the callback when an operation failed because of damage. A restart alone would go on
+    /// until the next compaction meets the damage again.
     fn report_damage<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         if let (Err(error), Some(callback)) = (&result, self.on_unreadable.get())
             && error.is_damage()
@@ -262,11 +272,13 @@ impl StateStore {
         self.report_damage(flush(&self.db()))
     }
 
-    /// Deletes the versions that a compaction up to this floor has superseded. Other operations go on meanwhile.
+    /// Deletes the versions that a compaction up to this floor has superseded. Other operations go
+    /// on meanwhile.
     ///
-    /// It starts where the last completed one ended, not at the last floor. A crash or a checkpoint can leave superseded
-    /// versions behind; deleting a later deletion of such a key would bring it back to life. Deletions at the floor itself
-    /// stay until the next compaction, for etcd's watches may start there.
+    /// It starts where the last completed one ended, not at the last floor. A crash or a checkpoint
+    /// can leave superseded versions behind; deleting a later deletion of such a key would bring it
+    /// back to life. Deletions at the floor itself stay until the next compaction, for etcd's
+    /// watches may start there.
     ///
     /// # Errors
     /// When the database fails.
@@ -294,8 +306,9 @@ impl StateStore {
         Ok(db.write_opt(batch, &unlogged())?)
     }
 
-    /// Frees the disk of the history's changes up to its floor, where that is cheap. With `erase` it writes the table's files again,
-    /// so that nothing that has expired or was deleted stays in them. Other operations go on meanwhile.
+    /// Frees the disk of the history's changes up to its floor, where that is cheap. With `erase`
+    /// it writes the table's files again, so that nothing that has expired or was deleted stays in
+    /// them. Other operations go on meanwhile.
     ///
     /// # Errors
     /// When the database fails.
@@ -311,7 +324,8 @@ impl StateStore {
         history_table::merge_small_files(&db)
     }
 
-    /// Creates a checkpoint: a folder of hard links with the state at the returned applied index. Apply goes on meanwhile.
+    /// Creates a checkpoint: a folder of hard links with the state at the returned applied index.
+    /// Apply goes on meanwhile.
     ///
     /// # Errors
     /// When the disk fails or the folder exists.
@@ -323,7 +337,8 @@ impl StateStore {
         Self::inspect(path)
     }
 
-    /// Reads the last applied entry of a checkpoint. Of its other tables, which can be thousands, only the sizes are checked.
+    /// Reads the last applied entry of a checkpoint. Of its other tables, which can be thousands,
+    /// only the sizes are checked.
     ///
     /// # Errors
     /// When it is damaged or has another format.
@@ -344,7 +359,8 @@ impl StateStore {
         Ok(read_applied_mark(&db)?.applied)
     }
 
-    /// Reads and verifies a complete checkpoint, so that a damaged one is refused before it replaces the state.
+    /// Reads and verifies a complete checkpoint, so that a damaged one is refused before it
+    /// replaces the state.
     ///
     /// # Errors
     /// When it is damaged, has another format, or is encrypted with other keys.
@@ -357,7 +373,8 @@ impl StateStore {
         *self.live.lock().unwrap_or_else(PoisonError::into_inner) = live;
     }
 
-    /// As [`StateStore::verify`], for one checkpoint at a time. Only the entries that the state in memory lacks take more memory.
+    /// As [`StateStore::verify`], for one checkpoint at a time. Only the entries that the state in
+    /// memory lacks take more memory.
     ///
     /// # Errors
     /// Those of [`StateStore::verify`].
@@ -371,7 +388,8 @@ impl StateStore {
         VerifiedCheckpoint::load(path, keyring, &snapshot)
     }
 
-    /// Replaces the state by a received checkpoint, whose folder is moved. A crash leaves the old or the new state.
+    /// Replaces the state by a received checkpoint, whose folder is moved. A crash leaves the old
+    /// or the new state.
     ///
     /// # Errors
     /// When the disk fails. The old state stays.
@@ -496,7 +514,8 @@ fn folder_of(root: &Path, number: u64) -> PathBuf {
     root.join(format!("state-{number}"))
 }
 
-/// The text of the file `current`: the number, and a checksum, for with a wrong number everything would be lost.
+/// The text of the file `current`: the number, and a checksum, for with a wrong number everything
+/// would be lost.
 fn text_of_current(number: u64) -> String {
     format!("{number} {:08x}\n", crc32c::crc32c(&number.to_le_bytes()))
 }
@@ -601,7 +620,8 @@ impl History for StateStore {
 }
 
 impl StateStore {
-    /// Reads on a blocking thread. After a failure it never returns, because an empty result would mean that there is no history.
+    /// Reads on a blocking thread. After a failure it never returns, because an empty result would
+    /// mean that there is no history.
     async fn read_history<T: Send + 'static>(
         &self,
         read: impl FnOnce(&DB) -> Result<T, Error> + Send + 'static,
@@ -621,8 +641,8 @@ impl StateStore {
     }
 }
 
-/// A page of history ends with the revision that reaches this size: each watch that is behind reads its own. A revision that
-/// is larger by itself is split.
+/// A page of history ends with the revision that reaches this size: each watch that is behind reads
+/// its own. A revision that is larger by itself is split.
 const PAGE_BYTES_MAX: usize = 1 << 20;
 
 fn page(db: &DB, first: RevisionKey, max: usize) -> Result<ChangePage, Error> {

@@ -19,8 +19,8 @@ pub(crate) const WINDOW: &str = "window";
 pub(crate) const ROSTER: &str = "roster";
 /// Column family of the marks below, and of the indexes and marks of the objects' history.
 pub(crate) const META: &str = "meta";
-/// Column family of the changes in the objects' history. Every database has this one, so builds without history open it; they would refuse
-/// a family of another name.
+/// Column family of the changes in the objects' history. Every database has this one, so builds
+/// without history open it; they would refuse a family of another name.
 pub(crate) const HISTORY: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 pub(crate) const FAMILIES: [&str; 6] = [VERSIONS, LEASES, WINDOW, ROSTER, META, HISTORY];
 
@@ -36,10 +36,12 @@ pub(crate) const FORMAT: &[u8] = b"format";
 /// Key of the revision up to which compaction has deleted superseded versions.
 pub(crate) const CLEARED: &[u8] = b"cleared";
 
-/// The version of the layout of families and keys. The codec has a version for the encoding of records.
+/// The version of the layout of families and keys. The codec has a version for the encoding of
+/// records.
 pub(crate) const LAYOUT: u8 = 2;
 
-/// The last log entry that was applied to the state, and the membership then (`lastApplied` in the Raft paper).
+/// The last log entry that was applied to the state, and the membership then (`lastApplied` in the
+/// Raft paper).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LastApplied {
     /// Log index; 0 before the first entry.
@@ -137,8 +139,8 @@ pub(crate) fn check_record(family: &str, key: &[u8], value: &[u8]) -> Result<(),
     }
 }
 
-/// The contribution of a record to the hash of the live records, in a database that does not change: its digest, less that of
-/// the version that it supersedes.
+/// The contribution of a record to the hash of the live records, in a database that does not
+/// change: its digest, less that of the version that it supersedes.
 pub(crate) fn hash_contribution(
     db: &DB,
     name: &str,

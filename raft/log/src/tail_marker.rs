@@ -1,13 +1,15 @@
 //! The tail marker: a lower bound of what the log has synced, in a file of its own.
 //!
-//! RocksDB silently cuts a damaged end off its write-ahead log. The marker shows whether acknowledged writes were cut off
-//! with it. It holds the number of the last synced write; appends, votes, truncations and purges all count. It is written
-//! after each sync of the log, and synced once a second, but at once after votes, truncations and purges.
+//! RocksDB silently cuts a damaged end off its write-ahead log. The marker shows whether
+//! acknowledged writes were cut off with it. It holds the number of the last synced write; appends,
+//! votes, truncations and purges all count. It is written after each sync of the log, and synced
+//! once a second, but at once after votes, truncations and purges.
 //!
-//! A thread of its own syncs the marker, and no write waits for that: a marker that lags is still a lower bound. Only lowering it
-//! must be durable before the log changes.
+//! A thread of its own syncs the marker, and no write waits for that: a marker that lags is still a
+//! lower bound. Only lowering it must be durable before the log changes.
 //!
-//! The file has two slots with a checksum each, which are written in turn: a torn write leaves the other slot.
+//! The file has two slots with a checksum each, which are written in turn: a torn write leaves the
+//! other slot.
 
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -18,7 +20,8 @@ use std::time::{Duration, Instant};
 
 use crate::{Error, codec};
 
-/// How far the marker on disk may lag behind the log. A sync with each append would double the appends' cost.
+/// How far the marker on disk may lag behind the log. A sync with each append would double the
+/// appends' cost.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
 
 /// Offsets of the slots. Each has a sector of its own, up to 4 KiB sectors.
@@ -126,7 +129,8 @@ impl TailMarker {
         Ok(())
     }
 
-    /// Records that the log is synced up to a vote, truncation or purge, and starts a sync of the marker.
+    /// Records that the log is synced up to a vote, truncation or purge, and starts a sync of the
+    /// marker.
     pub(crate) fn mark_write(&mut self, write: u64) -> std::io::Result<()> {
         self.position.write = write.max(self.position.write);
         self.write()?;

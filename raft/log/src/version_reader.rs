@@ -1,5 +1,5 @@
-//! Reads all versions of the state at a start. Several threads read, check and decode stretches of revisions in turns, and the caller
-//! builds the maps.
+//! Reads all versions of the state at a start. Several threads read, check and decode stretches of
+//! revisions in turns, and the caller builds the maps.
 
 use std::fs::File;
 use std::num::NonZeroU64;
@@ -26,7 +26,8 @@ const STRETCH_BYTES: u64 = 4 << 20;
 /// The kernel reads no more ahead for one advice than its window, which is 128 KiB by default.
 const ADVICE_BYTES: usize = 128 << 10;
 
-/// A reader hands over so many bytes at a time, and is so many batches ahead at most. Each batch wakes the thread that builds the maps.
+/// A reader hands over so many bytes at a time, and is so many batches ahead at most. Each batch
+/// wakes the thread that builds the maps.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCHES_AHEAD_MAX: u8 = 32;
 
@@ -58,8 +59,8 @@ enum Version {
 /// Versions, and whether their stretch ends with them.
 type Batch = Result<(Vec<Version>, bool), Error>;
 
-/// Loads each version into the state, in the order of the revisions, until the first error. The versions that `live` has
-/// are shared with it.
+/// Loads each version into the state, in the order of the revisions, until the first error. The
+/// versions that `live` has are shared with it.
 pub(crate) fn load_all(db: &DB, state: &mut State, live: &Snapshot) -> Result<(), Error> {
     let (stretches, keyring) = (&stretches(db)?, &*state.keyring().clone());
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -84,7 +85,8 @@ pub(crate) fn load_all(db: &DB, state: &mut State, live: &Snapshot) -> Result<()
             reader.map_err(Error::file(db.path()))?;
             readers.push(batches);
         }
-        // An error drops the receivers, which ends the readers. One that has panicked makes the scope panic.
+        // An error drops the receivers, which ends the readers. One that has panicked makes the
+        // scope panic.
         for batches in readers.iter().cycle().take(stretches.len()) {
             for batch in batches {
                 let (versions, is_last) = batch?;
@@ -108,7 +110,8 @@ pub(crate) fn load_all(db: &DB, state: &mut State, live: &Snapshot) -> Result<()
     })
 }
 
-/// The stretches, ascending from revision 0. It assumes that a table's bytes are spread evenly over its revisions.
+/// The stretches, ascending from revision 0. It assumes that a table's bytes are spread evenly over
+/// its revisions.
 fn stretches(db: &DB) -> Result<Vec<Stretch>, Error> {
     let mut stretches = vec![Stretch { start: 0, table: None }];
     for table in db.live_files()?.iter().filter(|table| table.column_family_name == VERSIONS) {

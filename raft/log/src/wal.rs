@@ -1,8 +1,9 @@
 //! Checks of RocksDB's write-ahead logs and manifests, which RocksDB reads only at a start.
 //!
-//! Both kinds of file have the format of RocksDB's `db/log_format.h`: blocks of 32 KiB that hold records. A record has a
-//! masked CRC-32C (4 bytes), the length of its data (2 bytes) and a type (1 byte). The types for recycled files have a log
-//! number more (4 bytes). No record crosses a block, so that blocks can be checked one by one.
+//! Both kinds of file have the format of RocksDB's `db/log_format.h`: blocks of 32 KiB that hold
+//! records. A record has a masked CRC-32C (4 bytes), the length of its data (2 bytes) and a type (1
+//! byte). The types for recycled files have a log number more (4 bytes). No record crosses a block,
+//! so that blocks can be checked one by one.
 
 pub(crate) mod prefill;
 
@@ -37,7 +38,8 @@ pub fn wal_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(found)
 }
 
-/// Checks a block of a file that may be growing. Returns its size; 0 at the end, and when the file was deleted.
+/// Checks a block of a file that may be growing. Returns its size; 0 at the end, and when the file
+/// was deleted.
 ///
 /// # Errors
 /// When the block is damaged, or cannot be read.
@@ -59,9 +61,10 @@ pub fn check_wal_block(path: &Path, number: u64) -> Result<u64, Error> {
     }
 }
 
-/// Checks the types of all records before a database is opened. RocksDB's reader loops for ever at a record with a type for
-/// recycled files in a file that does not begin with one (`db/log_reader.cc` of 11.8). No files are recycled here, so that
-/// such a type is a flipped bit. RocksDB finds all other damage when it opens the database.
+/// Checks the types of all records before a database is opened. RocksDB's reader loops for ever at
+/// a record with a type for recycled files in a file that does not begin with one
+/// (`db/log_reader.cc` of 11.8). No files are recycled here, so that such a type is a flipped bit.
+/// RocksDB finds all other damage when it opens the database.
 ///
 /// # Errors
 /// When there is such a record, or a file cannot be read.
@@ -115,8 +118,9 @@ fn read_block(path: &Path, number: u64) -> io::Result<Vec<u8>> {
     Ok(block)
 }
 
-/// Checks every record of a block; the error is the offset of the damage. A record that the end of the file cuts off, or
-/// that ends in the zeros ahead of the log, is still being written, and no damage.
+/// Checks every record of a block; the error is the offset of the damage. A record that the end of
+/// the file cuts off, or that ends in the zeros ahead of the log, is still being written, and no
+/// damage.
 fn check(block: &[u8]) -> Result<(), usize> {
     let is_last = block.len() < BLOCK;
     let mut at = 0;
@@ -227,13 +231,15 @@ mod tests {
         }
         let whole = fs::read(&path).unwrap();
         assert!(whole.len() > 3 * BLOCK, "{}", whole.len());
-        // Of the first block each byte in turn would take long; a prime step meets headers and values alike.
+        // Of the first block each byte in turn would take long; a prime step meets headers and
+        // values alike.
         for at in (0..whole.len()).step_by(997) {
             let mut bad = whole.clone();
             bad[at] ^= 0x10;
             fs::write(&path, &bad).unwrap();
             let found = check_file(&path);
-            // In the last record a length that reaches beyond the file looks like a write that was cut.
+            // In the last record a length that reaches beyond the file looks like a write that was
+            // cut.
             assert!(found.is_err() || at > whole.len() - 1100, "byte {at} of {}", whole.len());
         }
     }

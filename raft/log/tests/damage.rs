@@ -1,4 +1,5 @@
-//! Fault injection on disk: flipped bits and truncated files are detected, or harmless. Wrong data is never served.
+//! Fault injection on disk: flipped bits and truncated files are detected, or harmless. Wrong data
+//! is never served.
 //!
 //! Each fault is made in a copy of one prepared folder. `TRIREME_DAMAGE_SEED` selects other faults.
 
@@ -145,7 +146,8 @@ impl Random {
     }
 }
 
-/// Copies the folder with a fault in one file. Tables are never written again, so that links to them suffice.
+/// Copies the folder with a fault in one file. Tables are never written again, so that links to
+/// them suffice.
 fn copy(from: &Path, to: &Path, victim: &Path, fault: Fault) {
     let mut all = Vec::new();
     files(from, &mut all);

@@ -1,4 +1,5 @@
-//! The memory that applying, writing, watching and loading take beside the state, as the allocator counts it.
+//! The memory that applying, writing, watching and loading take beside the state, as the allocator
+//! counts it.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;

@@ -331,7 +331,8 @@ async fn transactions_and_leases_survive_a_restart() {
     );
 }
 
-/// Versions that an interrupted compaction leaves behind must not outlive a later deletion of their key.
+/// Versions that an interrupted compaction leaves behind must not outlive a later deletion of their
+/// key.
 #[test]
 fn an_interrupted_compaction_revives_no_deleted_key() {
     let folder = tempfile::tempdir().unwrap();

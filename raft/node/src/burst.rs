@@ -1,8 +1,8 @@
 //! Bursts: requests that are ready at the same time reach Raft's thread in one message.
 //!
 //! Woken by the first request of a burst, Raft's thread would begin a round for that one alone.
-//! So a caller first lets the other ready tasks of its runtime run. Even without such tasks that wakes
-//! another thread of the runtime, so callers that keep coming alone do it only now and then.
+//! So a caller first lets the other ready tasks of its runtime run. Even without such tasks that
+//! wakes another thread of the runtime, so callers that keep coming alone do it only now and then.
 
 use std::sync::Arc;
 
@@ -37,7 +37,8 @@ pub(crate) fn channel<T>() -> (BurstSender<T>, mpsc::UnboundedReceiver<Vec<T>>) 
 }
 
 impl<T> BurstSender<T> {
-    /// Sends an item; false when the receiver is gone. The item of a caller that is cancelled leaves with the next burst.
+    /// Sends an item; false when the receiver is gone. The item of a caller that is cancelled
+    /// leaves with the next burst.
     pub(crate) async fn send(&self, item: T) -> bool {
         let alone = {
             let mut gathered = self.gathered.lock();

@@ -14,19 +14,22 @@ use tokio::sync::watch;
 
 use crate::transport::external::ExternalTransport;
 
-/// Masters try a lost member every 100 ms. This covers a repeated SYN, and the handshakes at a round trip of 300 ms.
+/// Masters try a lost member every 100 ms. This covers a repeated SYN, and the handshakes at a
+/// round trip of 300 ms.
 const FOUNDING_DELAY: Duration = Duration::from_secs(3);
 const FOUNDING_DELAY_ON_LOOPBACK: Duration = Duration::from_millis(500);
 
 /// Everything that [`Node::start`](crate::Node::start) needs.
 #[derive(Clone)]
 pub struct NodeConfig {
-    /// This member's id: that of a first member, or the one that it joined under. With 0 it asks for one, and founds no cluster. Read
-    /// only while the data folder is empty; afterwards the folder has it.
+    /// This member's id: that of a first member, or the one that it joined under. With 0 it asks
+    /// for one, and founds no cluster. Read only while the data folder is empty; afterwards the
+    /// folder has it.
     pub id: u64,
     /// Its name, as in `m1`.
     pub name: String,
-    /// The id of the cluster, which every peer message carries. Read only while the data folder is empty.
+    /// The id of the cluster, which every peer message carries. Read only while the data folder is
+    /// empty.
     pub cluster_id: String,
     /// What this member is meant to be: a master, or a read replica.
     pub kind: MemberKind,
@@ -40,14 +43,16 @@ pub struct NodeConfig {
     pub data_dir: PathBuf,
     /// Where the peer port listens. Port 0 is not allowed, for the other members must know it.
     pub peer_listen: SocketAddr,
-    /// The first voters, the same list on all of them. Who votes is read while the data folder is empty, and never
-    /// again; the addresses also help to find members that have moved.
+    /// The first voters, the same list on all of them. Who votes is read while the data folder is
+    /// empty, and never again; the addresses also help to find members that have moved.
     pub initial_members: Vec<Member>,
-    /// Peer addresses of other members: this one asks them for an id, and finds members there that have moved.
+    /// Peer addresses of other members: this one asks them for an id, and finds members there that
+    /// have moved.
     pub peers: Vec<String>,
     /// What this member has recorded outside its data directory.
     pub member_list: MemberList,
-    /// The certificate for the peer port. A new one is used from the next connection on; open connections stay.
+    /// The certificate for the peer port. A new one is used from the next connection on; open
+    /// connections stay.
     pub tls: watch::Receiver<PeerTls>,
     /// Decrypts sealed values.
     pub keyring: Arc<dyn Keyring>,
@@ -61,8 +66,8 @@ pub struct NodeConfig {
     pub scrub: Scrub,
     /// When members count as alive, dead, caught up.
     pub autopilot: Autopilot,
-    /// The feature level of this member: [`FEATURE_LEVEL`](crate::FEATURE_LEVEL), or a lower one as of an earlier
-    /// build.
+    /// The feature level of this member: [`FEATURE_LEVEL`](crate::FEATURE_LEVEL), or a lower one as
+    /// of an earlier build.
     pub level: u32,
 }
 
@@ -119,7 +124,8 @@ impl NodeConfig {
         openraft::Config {
             cluster_name: self.cluster_id.clone(),
             heartbeat_interval: ms(self.timing.heartbeat),
-            // `election/timer.rs` starts elections. These limit only a transfer of leadership, and writes without a quorum.
+            // `election/timer.rs` starts elections. These limit only a transfer of leadership, and
+            // writes without a quorum.
             election_timeout_min: ms(lease) - 1,
             election_timeout_max: ms(lease),
             enable_elect: false,
@@ -142,14 +148,17 @@ impl NodeConfig {
     }
 }
 
-/// A member's record of its cluster. It is kept outside the data directory, and so outlasts that being lost or put back.
+/// A member's record of its cluster. It is kept outside the data directory, and so outlasts that
+/// being lost or put back.
 #[derive(Clone, Debug, Default)]
 pub struct MemberList {
     /// The peer addresses of the other members.
     pub peers: Vec<String>,
-    /// The latest result of [`Node::stored_membership`](crate::Node::stored_membership) for this data directory.
+    /// The latest result of [`Node::stored_membership`](crate::Node::stored_membership) for this
+    /// data directory.
     pub stored: Position,
-    /// Whether the list shows that a cluster exists even if all founders are empty. Otherwise that asks for a new one.
+    /// Whether the list shows that a cluster exists even if all founders are empty. Otherwise that
+    /// asks for a new one.
     pub forbids_founding: bool,
 }
 
@@ -176,11 +185,14 @@ pub struct Timing {
     pub election: Option<Duration>,
     /// Leadership moves to the healthy voter with the highest priority.
     pub leader_priority: u32,
-    /// A leader whose disk does not finish a write for this long hands leadership to one with a faster disk.
+    /// A leader whose disk does not finish a write for this long hands leadership to one with a
+    /// faster disk.
     pub fsync_stall: Duration,
-    /// How long [`Node::shutdown`](crate::Node::shutdown) waits for another leader, beyond one election.
+    /// How long [`Node::shutdown`](crate::Node::shutdown) waits for another leader, beyond one
+    /// election.
     pub handover: Duration,
-    /// How long a member without data, which knows no other, waits for a call from an existing cluster.
+    /// How long a member without data, which knows no other, waits for a call from an existing
+    /// cluster.
     pub founding_delay: Duration,
 }
 
@@ -214,7 +226,8 @@ impl Timing {
         Ok(())
     }
 
-    /// How long after a quorum's last answer openraft accepts writes. It is fixed, so it must cover the slowest link.
+    /// How long after a quorum's last answer openraft accepts writes. It is fixed, so it must cover
+    /// the slowest link.
     pub(crate) fn write_lease(&self) -> Duration {
         (self.election.unwrap_or(self.heartbeat * 4) * 2).max(Duration::from_secs(3))
     }
@@ -223,7 +236,8 @@ impl Timing {
 impl Default for Timing {
     fn default() -> Self {
         Self {
-            // Four of them and an election fit in 0.4 s. Heartbeats are most of what an idle cluster costs.
+            // Four of them and an election fit in 0.4 s. Heartbeats are most of what an idle
+            // cluster costs.
             heartbeat: Duration::from_millis(80),
             election: None,
             // Leaves room for priorities on both sides.
@@ -290,7 +304,8 @@ impl Default for Limits {
             keep_log_bytes: 64 << 20,
             batch_bytes: 1 << 20,
             proposal_bytes: 16 << 20,
-            // The buffers of log and state, and what flushes, an election and a small compaction write besides.
+            // The buffers of log and state, and what flushes, an election and a small compaction
+            // write besides.
             reserve_bytes: 128 << 20,
             memory_budget_bytes: None,
         }
@@ -308,7 +323,8 @@ pub struct Autopilot {
     pub lag_entries: u64,
     /// How long a member that is being removed may go on serving.
     pub drain: Duration,
-    /// Whether every master votes once it has caught up, as in etcd. Otherwise the number of voters stays odd.
+    /// Whether every master votes once it has caught up, as in etcd. Otherwise the number of voters
+    /// stays odd.
     pub allows_even_voters: bool,
 }
 

@@ -16,7 +16,8 @@ use crate::state::applied::AppliedState;
 use crate::state::apply_backlog::ApplyBacklog;
 use crate::state::reader::StateReader;
 
-/// Handles of a running member: its Raft core, its state, its peers, and who leads. Clones share them.
+/// Handles of a running member: its Raft core, its state, its peers, and who leads. Clones share
+/// them.
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) config: Arc<NodeConfig>,

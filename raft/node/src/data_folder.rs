@@ -49,12 +49,14 @@ pub(crate) struct OpenedData {
 }
 
 impl OpenedData {
-    /// The end of the log when it was opened. The state is ahead after a restore, or an interrupted snapshot.
+    /// The end of the log when it was opened. The state is ahead after a restore, or an interrupted
+    /// snapshot.
     pub(crate) fn last(&self) -> Position {
         position(self.log.disk().range().1.max(self.state.machine.applied()))
     }
 
-    /// Stores the member id, before its first use. A blank vote goes first: an id without a vote shows that the log was deleted.
+    /// Stores the member id, before its first use. A blank vote goes first: an id without a vote
+    /// shows that the log was deleted.
     pub(crate) async fn store_id(&mut self, folder: &Path, id: u64) -> io::Result<()> {
         if self.log.disk().vote().is_none() {
             self.log.disk().save_vote(Vote::new(0, id)).await?;
@@ -144,7 +146,8 @@ pub(crate) async fn open(
     run_blocking(move || Ok(work())).await?
 }
 
-/// Reads the identity, and completes it: a new directory draws a birth, and a restored one gets its cluster and its id. Blocks.
+/// Reads the identity, and completes it: a new directory draws a birth, and a restored one gets its
+/// cluster and its id. Blocks.
 fn load_identity(
     folder: &Path,
     config: &NodeConfig,

@@ -1,7 +1,9 @@
-//! The cluster's feature level: the lowest level of its members, so that masters can be replaced one at a time.
+//! The cluster's feature level: the lowest level of its members, so that masters can be replaced
+//! one at a time.
 //!
-//! The leader collects the members' levels in its consistency checks, and stores the cluster's in the replicated state. It also
-//! announces it in each check, because leaders of earlier releases do not update the stored one. The lower of the two counts.
+//! The leader collects the members' levels in its consistency checks, and stores the cluster's in
+//! the replicated state. It also announces it in each check, because leaders of earlier releases do
+//! not update the stored one. The lower of the two counts.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -15,7 +17,8 @@ use crate::state::applied::AppliedState;
 use crate::state::proposal;
 
 const FIRST: u32 = Feature::Plain as u32;
-/// A new cluster stores its level after a report of each member and a commit: enough for slow disks and distant members.
+/// A new cluster stores its level after a report of each member and a commit: enough for slow disks
+/// and distant members.
 const FIRST_LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 /// The feature levels of this member and of its cluster.
@@ -37,7 +40,8 @@ impl FeatureLevels {
         self.own
     }
 
-    /// The level of the cluster. A new cluster has the first until all members have reported theirs.
+    /// The level of the cluster. A new cluster has the first until all members have reported
+    /// theirs.
     pub fn cluster(&self) -> u32 {
         self.known().unwrap_or(FIRST)
     }
@@ -65,7 +69,8 @@ impl FeatureLevels {
         }
     }
 
-    /// The level above which this member sends no command. It does not wait for a raise to be stored: the leader does.
+    /// The level above which this member sends no command. It does not wait for a raise to be
+    /// stored: the leader does.
     pub(crate) fn announced_limit(&self) -> u32 {
         self.known().unwrap_or(self.own).max(self.announced.load(Ordering::Relaxed))
     }
@@ -78,7 +83,8 @@ impl FeatureLevels {
         payload::join(lowered.iter(), self.allow(Feature::CompressedEntries))
     }
 
-    /// Records the lowest level that members have reported. It raises the cluster's only if all of them have reported.
+    /// Records the lowest level that members have reported. It raises the cluster's only if all of
+    /// them have reported.
     pub(crate) fn record(&self, lowest: u32, is_of_all: bool) {
         if is_of_all || lowest == FIRST || lowest < self.cluster() {
             self.announced.store(lowest, Ordering::Relaxed);
@@ -92,7 +98,8 @@ impl FeatureLevels {
         } else if lowest_reported > 0 {
             self.record(lowest_reported, false);
         } else if self.cluster() > Feature::AtomicObjects as u32 {
-            // Only releases up to that level omit the lowest report, so what this member knows is outdated.
+            // Only releases up to that level omit the lowest report, so what this member knows is
+            // outdated.
             self.record(FIRST, false);
         }
     }

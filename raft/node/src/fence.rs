@@ -1,7 +1,7 @@
 //! The fence around a data folder that must not be used any longer: a marker file with the reason.
 //!
-//! A member whose disk or state cannot be trusted fences itself: it writes the marker and ends. `repair/rebuild.rs`
-//! makes it a new member, and removes the marker.
+//! A member whose disk or state cannot be trusted fences itself: it writes the marker and ends.
+//! `repair/rebuild.rs` makes it a new member, and removes the marker.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -38,8 +38,8 @@ pub(crate) fn clear(folder: &Path) -> io::Result<()> {
     fs::File::open(folder)?.sync_all()
 }
 
-/// Where a rebuild keeps the data of this member id for good, if the directory exists: the first of `diverged-ID`, `diverged-ID.2`
-/// and so on that holds no complete copy yet. Blocks.
+/// Where a rebuild keeps the data of this member id for good, if the directory exists: the first of
+/// `diverged-ID`, `diverged-ID.2` and so on that holds no complete copy yet. Blocks.
 pub(crate) fn diverged_folder(folder: &Path, member: u64) -> PathBuf {
     let mut path = folder.join(format!("diverged-{member}"));
     let mut number = 1;
@@ -62,7 +62,8 @@ impl Fence {
         Self { folder: folder.to_owned(), exit }
     }
 
-    /// Writes the marker and ends the process. Blocks on the disk for a moment, and returns only in tests.
+    /// Writes the marker and ends the process. Blocks on the disk for a moment, and returns only in
+    /// tests.
     pub(crate) fn fence(&self, why: &str) {
         if let Err(error) = set(&self.folder, why) {
             // It ends all the same, and is found out again after its next start.
@@ -71,7 +72,8 @@ impl Fence {
         self.exit.now(&format!("it is fenced: {why}"));
     }
 
-    /// As [`Fence::fence`], for data that differs from the others'. It may be the only sound copy, so no rebuild deletes it.
+    /// As [`Fence::fence`], for data that differs from the others'. It may be the only sound copy,
+    /// so no rebuild deletes it.
     pub(crate) fn diverged(&self, why: &str) {
         let member =
             Identity::read(&self.folder).ok().flatten().map_or(0, |identity| identity.member);
@@ -87,8 +89,8 @@ impl Fence {
         }
     }
 
-    /// The disk cannot be read. Damage fences the member; an error that may be gone after a restart only ends the
-    /// process.
+    /// The disk cannot be read. Damage fences the member; an error that may be gone after a restart
+    /// only ends the process.
     pub(crate) fn unreadable(&self, error: &raft_log::Error) {
         if error.is_damage() {
             self.fence(&error.to_string());

@@ -17,7 +17,8 @@ pub(crate) struct LeaderView {
     pub(crate) address: String,
 }
 
-/// When this member last heard a leader. The peer port records it, so it is current while the Raft core waits for the disk.
+/// When this member last heard a leader. The peer port records it, so it is current while the Raft
+/// core waits for the disk.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderContact {
     last: Mutex<Option<(LeaderId, Instant)>>,
@@ -28,7 +29,8 @@ pub(crate) struct LeaderContact {
 }
 
 impl LeaderContact {
-    /// Records that a leader was heard, unless a later one is known. Returns how long it had been silent.
+    /// Records that a leader was heard, unless a later one is known. Returns how long it had been
+    /// silent.
     pub(crate) fn record(&self, leader: LeaderId) -> Duration {
         let mut last = self.last.lock();
         let silence = match *last {

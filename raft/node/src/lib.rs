@@ -1,8 +1,8 @@
 //! Raft: the replicated store of one member, on openraft.
 //!
-//! [`Node`] implements [`raft_state::store::Store`] for the layers above. The Raft core, the peer port and their timers
-//! run on a runtime of their own, so that no load on the API delays a heartbeat. One thread writes the log, and another
-//! applies it (`threads`).
+//! [`Node`] implements [`raft_state::store::Store`] for the layers above. The Raft core, the peer
+//! port and their timers run on a runtime of their own, so that no load on the API delays a
+//! heartbeat. One thread writes the log, and another applies it (`threads`).
 //!
 //! Where things are:
 //! - `start` opens the data folder and starts every task; `node` is what the layers above see;
@@ -16,19 +16,27 @@
 //! - `environment`: what the simulator replaces.
 //!
 //! Invariants:
-//! - an outcome is returned only when its entry is committed by a quorum and applied on this member;
-//! - a command is applied at most once, however often and through however many leaders it was sent: its id is (boot id
-//!   of the member that took it, sequence number), and the state keeps the outcomes of ids that may still be in flight;
-//! - a linearizable read waits for an index that a quorum confirmed after the read began, never for a clock;
+//! - an outcome is returned only when its entry is committed by a quorum and applied on this
+//!   member;
+//! - a command is applied at most once, however often and through however many leaders it was sent:
+//!   its id is (boot id of the member that took it, sequence number), and the state keeps the
+//!   outcomes of ids that may still be in flight;
+//! - a linearizable read waits for an index that a quorum confirmed after the read began, never for
+//!   a clock;
 //! - a member that has been without a quorum for seconds says so in its status;
-//! - a learner votes only when it has caught up; a removed id, or one whose data folder was emptied, never votes again;
-//! - every peer message has protocol version, cluster, sender and addressee, and is refused when one of them is wrong;
-//! - the sender of a peer message is the member that its certificate names, and the certificate is not revoked;
-//! - members compare the hashes of their states at equal log indexes; one that differs from a majority is fenced;
-//! - data on the disk are read and checked in the background; a member that finds damage steps down when the others are
-//!   a quorum without it, and a received snapshot is checked as a whole before it is installed;
-//! - errors of the storage or the Raft core end the process; damaged data are never served: the member is fenced, and
-//!   rebuilt from its peers under a new id.
+//! - a learner votes only when it has caught up; a removed id, or one whose data folder was
+//!   emptied, never votes again;
+//! - every peer message has protocol version, cluster, sender and addressee, and is refused when
+//!   one of them is wrong;
+//! - the sender of a peer message is the member that its certificate names, and the certificate is
+//!   not revoked;
+//! - members compare the hashes of their states at equal log indexes; one that differs from a
+//!   majority is fenced;
+//! - data on the disk are read and checked in the background; a member that finds damage steps down
+//!   when the others are a quorum without it, and a received snapshot is checked as a whole before
+//!   it is installed;
+//! - errors of the storage or the Raft core end the process; damaged data are never served: the
+//!   member is fenced, and rebuilt from its peers under a new id.
 
 mod admission;
 mod burst;

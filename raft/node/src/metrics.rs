@@ -10,7 +10,8 @@ use tokio::time::Instant;
 /// Buckets end at powers of two: 1, 2, 4 … up to 2^31, and one for all beyond.
 const BUCKETS: usize = 33;
 
-/// A histogram with buckets at powers of two: enough to tell one millisecond from ten, and cheap to update.
+/// A histogram with buckets at powers of two: enough to tell one millisecond from ten, and cheap to
+/// update.
 #[derive(Debug)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
@@ -41,8 +42,8 @@ impl Histogram {
         self.record_duration(start.elapsed());
     }
 
-    /// Upper bounds (inclusive) with the values counted at or below each but above the one before. The last bound is
-    /// `u64::MAX`.
+    /// Upper bounds (inclusive) with the values counted at or below each but above the one before.
+    /// The last bound is `u64::MAX`.
     pub fn buckets(&self) -> Vec<(u64, u64)> {
         self.buckets
             .iter()

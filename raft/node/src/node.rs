@@ -46,7 +46,8 @@ use crate::state::pending_proposals::PendingProposals;
 use crate::state::proposal;
 use crate::types::position;
 
-/// How long a stopping member waits for the outcomes of proposals that it has taken, beyond what links and disks need.
+/// How long a stopping member waits for the outcomes of proposals that it has taken, beyond what
+/// links and disks need.
 const FINISH_PROPOSALS: Duration = Duration::from_millis(250);
 
 /// How long a stopping member waits for its threads: one may be in the midst of a write.
@@ -54,8 +55,8 @@ const STOP_THREADS: Duration = Duration::from_secs(5);
 
 /// A member: its Raft core, its peer port, its log and its state.
 ///
-/// Its own threads run all of it, so the methods may be called from any tokio runtime. Stop it with [`Node::shutdown`];
-/// a node that is merely dropped stops without handing leadership over.
+/// Its own threads run all of it, so the methods may be called from any tokio runtime. Stop it with
+/// [`Node::shutdown`]; a node that is merely dropped stops without handing leadership over.
 pub struct Node {
     pub(crate) cluster_id: String,
     pub(crate) context: Context,
@@ -97,7 +98,8 @@ pub struct StateHash {
 }
 
 impl Node {
-    /// A random number, drawn when this member started. It names the member in command ids and epochs.
+    /// A random number, drawn when this member started. It names the member in command ids and
+    /// epochs.
     pub fn boot_id(&self) -> u64 {
         self.pending.boot_id()
     }
@@ -113,7 +115,8 @@ impl Node {
         StateHash { index, revision, hash }
     }
 
-    /// The cluster's id, as the data folder has it: a recovered cluster has another id than it was configured with.
+    /// The cluster's id, as the data folder has it: a recovered cluster has another id than it was
+    /// configured with.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
@@ -136,9 +139,10 @@ impl Node {
         self.context.config.autopilot
     }
 
-    /// Adds a member as a learner, and returns the id that it has from now on. Autopilot promotes it when it is a
-    /// master, has caught up, and the number of voters stays odd. `member.id` is ignored. A member without a name
-    /// reserves an id: the member that joins with this peer address gets it.
+    /// Adds a member as a learner, and returns the id that it has from now on. Autopilot promotes
+    /// it when it is a master, has caught up, and the number of voters stays odd. `member.id` is
+    /// ignored. A member without a name reserves an id: the member that joins with this peer
+    /// address gets it.
     ///
     /// # Errors
     /// When a living member has its name, or no leader added it before the deadline.
@@ -146,8 +150,8 @@ impl Node {
         self.admin.add(member, deadline.into()).await
     }
 
-    /// Makes a demoted master a voter again, and waits until it votes. When it cannot vote yet, returns what it waits
-    /// for.
+    /// Makes a demoted master a voter again, and waits until it votes. When it cannot vote yet,
+    /// returns what it waits for.
     ///
     /// # Errors
     /// When it is a read replica or leaving, or no leader did it before the deadline.
@@ -155,8 +159,8 @@ impl Node {
         self.admin.set_kind(id, MemberKind::Master, deadline.into()).await
     }
 
-    /// Makes a voter a learner until it is promoted again. When no other master is ready to vote, a second voter may be
-    /// demoted with it, so that their number stays odd.
+    /// Makes a voter a learner until it is promoted again. When no other master is ready to vote, a
+    /// second voter may be demoted with it, so that their number stays odd.
     ///
     /// # Errors
     /// When the other voters would be no quorum, or no leader did it before the deadline.
@@ -164,8 +168,9 @@ impl Node {
         self.admin.set_kind(id, MemberKind::Standby, deadline.into()).await.map(drop)
     }
 
-    /// Removes a member for good, and revokes its certificates. While it lives it has [`Autopilot::drain`](crate::Autopilot::drain) to finish what it
-    /// serves, or until it calls [`Node::leave`].
+    /// Removes a member for good, and revokes its certificates. While it lives it has
+    /// [`Autopilot::drain`](crate::Autopilot::drain) to finish what it serves, or until it calls
+    /// [`Node::leave`].
     ///
     /// # Errors
     /// When the other voters would be no quorum, or no leader did it before the deadline.
@@ -173,7 +178,8 @@ impl Node {
         self.admin.remove(id, deadline.into()).await
     }
 
-    /// Why the holder of a member's certificate may not join at this peer address without a token; `None` when it may.
+    /// Why the holder of a member's certificate may not join at this peer address without a token;
+    /// `None` when it may.
     ///
     /// # Errors
     /// When no leader answers before the deadline.
@@ -191,10 +197,12 @@ impl Node {
         &self.context.peers.headers.revocations
     }
 
-    /// Sets the peer address of a member in the membership. The member itself must be configured to listen there.
+    /// Sets the peer address of a member in the membership. The member itself must be configured to
+    /// listen there.
     ///
     /// # Errors
-    /// When there is no such member, another has that address, or no leader did it before the deadline.
+    /// When there is no such member, another has that address, or no leader did it before the
+    /// deadline.
     pub async fn set_peer_address(
         &self,
         id: u64,
@@ -207,13 +215,14 @@ impl Node {
     /// Transfers leadership to a member, from whichever member leads.
     ///
     /// # Errors
-    /// When that member does not vote or does not answer, or it has not taken over before the deadline.
+    /// When that member does not vote or does not answer, or it has not taken over before the
+    /// deadline.
     pub async fn transfer(&self, to: u64, deadline: Instant) -> Result<(), AdminError> {
         self.admin.transfer(to, deadline.into()).await
     }
 
-    /// Tells the leader that this member, which is being removed, has stopped serving: it need not be drained any
-    /// longer.
+    /// Tells the leader that this member, which is being removed, has stopped serving: it need not
+    /// be drained any longer.
     ///
     /// # Errors
     /// When it is not being removed, or no leader answered before the deadline.
@@ -244,7 +253,8 @@ impl Node {
         RaftStatus { applied_index: applied_index.max(status.applied_index), ..status }
     }
 
-    /// Whether this member has just heard a quorum, or a leader that has one. Its status shows a loss only after seconds.
+    /// Whether this member has just heard a quorum, or a leader that has one. Its status shows a
+    /// loss only after seconds.
     pub fn hears_quorum(&self) -> bool {
         let as_follower =
             self.context.leader_contact.last_with_quorum.lock().map(|at| at.elapsed());
@@ -257,8 +267,8 @@ impl Node {
         position(self.context.raft.data_metrics().borrow_watched().last_log)
     }
 
-    /// Waits until a membership beyond `known` is committed and on this member's disk, and returns its position. A log that ends
-    /// before it has gone back in time. `None` when the member stops.
+    /// Waits until a membership beyond `known` is committed and on this member's disk, and returns
+    /// its position. A log that ends before it has gone back in time. `None` when the member stops.
     pub fn stored_membership(&self, known: Position) -> BoxFuture<'static, Option<Position>> {
         let mut membership = self.membership.clone();
         let mut commits = self.context.raft.watch_commit_progress();
@@ -278,8 +288,8 @@ impl Node {
     }
 
     /// Hands leadership over if this member has it, waits until the successor is seen (at most
-    /// [`Timing::handover`](crate::Timing::handover)), then stops. Calls that still wait end with `Stopping`; those of
-    /// writes say whether the write may still be applied.
+    /// [`Timing::handover`](crate::Timing::handover)), then stops. Calls that still wait end with
+    /// `Stopping`; those of writes say whether the write may still be applied.
     pub async fn shutdown(&self) {
         if self.threads.lock().is_none() {
             return;
@@ -302,7 +312,8 @@ impl Node {
         tracing::info!(id = self.id(), "this member has stopped");
     }
 
-    /// Ends every watch, for good: clients watch on at another member. Reads and writes are served as before.
+    /// Ends every watch, for good: clients watch on at another member. Reads and writes are served
+    /// as before.
     pub fn end_watches(&self) {
         self.context.reader.stop("the member is stopping");
         self.watches_ended.send_replace(true);
@@ -314,8 +325,9 @@ impl Node {
         let _ = self.watches_ended.subscribe().wait_for(|ended| *ended).await;
     }
 
-    /// Ends every call that still waits for the cluster, and refuses new ones, so that clients get an answer while
-    /// there is time and go on at another member. This one stays a member until [`Node::shutdown`].
+    /// Ends every call that still waits for the cluster, and refuses new ones, so that clients get
+    /// an answer while there is time and go on at another member. This one stays a member until
+    /// [`Node::shutdown`].
     pub fn end_calls(&self) {
         self.is_stopping.store(true, Ordering::Release);
         self.pending.close();
@@ -366,7 +378,8 @@ impl Node {
             if raft.trigger().transfer_leader(to).await.is_err() {
                 return;
             }
-            // The transfer is one message without an answer: it has worked when another leader is seen.
+            // The transfer is one message without an answer: it has worked when another leader is
+            // seen.
             let seen = status.wait_for(|s| s.leader.is_some_and(|leader| leader != now.id));
             let attempt = (tokio::time::Instant::now() + election).min(deadline);
             let ended = async {
@@ -387,7 +400,8 @@ impl Node {
         }
     }
 
-    /// Waits a little for the outcomes of proposals that were taken, perhaps through the new leader.
+    /// Waits a little for the outcomes of proposals that were taken, perhaps through the new
+    /// leader.
     async fn finish_proposals(&self) {
         let deadline =
             tokio::time::Instant::now() + FINISH_PROPOSALS + self.context.peers.timeouts.round(0);
@@ -396,7 +410,8 @@ impl Node {
         }
     }
 
-    /// Waits until all members have the memory to apply these commands, beside this member's other proposals.
+    /// Waits until all members have the memory to apply these commands, beside this member's other
+    /// proposals.
     async fn reserve_bytes(
         &self,
         commands: &[Command],
@@ -661,7 +676,8 @@ impl Drop for Node {
     }
 }
 
-/// Removes a proposal from those that wait when its caller gives up, also when the caller's future is dropped.
+/// Removes a proposal from those that wait when its caller gives up, also when the caller's future
+/// is dropped.
 struct PendingGuard<'a> {
     pending: &'a PendingProposals,
     first: u64,

@@ -10,8 +10,8 @@ use crate::types::TypeConfig;
 /// openraft, with the types and the state machine of this crate.
 pub(crate) type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// Reads the state of the core; `None` when that has stopped. `Raft::with_raft_state` logs an error when its caller is
-/// cancelled.
+/// Reads the state of the core; `None` when that has stopped. `Raft::with_raft_state` logs an error
+/// when its caller is cancelled.
 pub(crate) async fn read_state<T: Send + 'static>(
     raft: &Raft,
     read: impl FnOnce(&RaftState<TypeConfig>) -> T + Send + 'static,

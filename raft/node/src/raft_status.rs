@@ -10,7 +10,8 @@ use crate::types::{LogId, RaftMetrics};
 /// The role of a member in Raft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Receives the log without a vote. While voters change, also a member that votes in one of the two sets alone.
+    /// Receives the log without a vote. While voters change, also a member that votes in one of the
+    /// two sets alone.
     #[default]
     Learner,
     /// Receives the log and votes.

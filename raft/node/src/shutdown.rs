@@ -14,7 +14,8 @@ pub(crate) struct MemberThreads {
     pub(crate) resources: HeldResources,
 }
 
-/// What must be closed explicitly: tasks that are stopped on the way would keep the disk open otherwise.
+/// What must be closed explicitly: tasks that are stopped on the way would keep the disk open
+/// otherwise.
 pub(crate) struct HeldResources {
     pub(crate) reader: Arc<StateReader>,
     /// The thread that applies the log.
@@ -25,8 +26,8 @@ pub(crate) struct HeldResources {
 }
 
 impl MemberThreads {
-    /// Stops the threads, waits for what they are doing, and releases the data folder. Blocks, so it must not run on a
-    /// thread of an async runtime.
+    /// Stops the threads, waits for what they are doing, and releases the data folder. Blocks, so
+    /// it must not run on a thread of an async runtime.
     pub(crate) fn stop(self, timeout: Duration) {
         let HeldResources { reader, applier, peers, lock } = self.resources;
         self.raft.stop(timeout);

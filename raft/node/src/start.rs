@@ -1,5 +1,5 @@
-//! The start of a member: opens its data folder and its peer port, starts Raft, then the tasks of each folder of this
-//! crate.
+//! The start of a member: opens its data folder and its peer port, starts Raft, then the tasks of
+//! each folder of this crate.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -82,8 +82,8 @@ pub enum StartError {
         /// What is wrong with it.
         reason: String,
     },
-    /// The data folder is damaged, or its state differs from that of the other members, and there is no member to
-    /// rebuild this one from.
+    /// The data folder is damaged, or its state differs from that of the other members, and there
+    /// is no member to rebuild this one from.
     #[error("this member is fenced, its data in {folder} are not served: {reason}", folder = .folder.display())]
     Fenced {
         /// The data folder.
@@ -110,7 +110,8 @@ impl StartError {
 }
 
 impl Node {
-    /// Starts a member and returns once its peer port is open and Raft runs; [`Store::status`] says when it serves.
+    /// Starts a member and returns once its peer port is open and Raft runs; [`Store::status`] says
+    /// when it serves.
     ///
     /// # Errors
     /// When the configuration, a certificate, the peer port or the data folder is not usable.
@@ -122,7 +123,8 @@ impl Node {
     ///
     /// # Errors
     /// As [`Node::start`].
-    // A future is compiled in each crate that polls it, and this one reaches all of openraft. Boxed, it is compiled here alone.
+    // A future is compiled in each crate that polls it, and this one reaches all of openraft.
+    // Boxed, it is compiled here alone.
     #[inline(never)]
     pub fn start_with(
         config: NodeConfig,
@@ -144,7 +146,8 @@ impl Node {
     }
 }
 
-/// Opens the data folder and the peer port, settles this member's identity, and starts Raft on them.
+/// Opens the data folder and the peer port, settles this member's identity, and starts Raft on
+/// them.
 async fn assemble(
     config: NodeConfig,
     hooks: Hooks,

@@ -1,4 +1,5 @@
-//! The status of this member, published to the layers above: who leads, and whether this member is ready to serve.
+//! The status of this member, published to the layers above: who leads, and whether this member is
+//! ready to serve.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ pub(crate) struct StatusPublisher {
     pub(crate) write_refusal: Arc<CurrentRefusal>,
     pub(crate) status: watch::Sender<StoreStatus>,
     pub(crate) leader: watch::Sender<LeaderView>,
-    /// The position of the latest membership. openraft's own channel changes with every message of the leader.
+    /// The position of the latest membership. openraft's own channel changes with every message of
+    /// the leader.
     pub(crate) membership: watch::Sender<Position>,
     /// Set before Raft is stopped on purpose.
     pub(crate) is_stopping: Arc<AtomicBool>,
@@ -83,7 +85,8 @@ impl StatusPublisher {
                 .write()
                 .clone_from(&now.committed_membership_config);
             let out_of_touch = self.context.peers.timeouts.quorum_loss();
-            // A process that was itself stopped has heard nobody meanwhile, whatever waits in its buffers.
+            // A process that was itself stopped has heard nobody meanwhile, whatever waits in its
+            // buffers.
             let was_stopped = last_run.elapsed() >= out_of_touch + pause;
             last_run = Instant::now();
             last_in_touch = last_in_touch
@@ -192,7 +195,8 @@ fn is_leader(now: &RaftMetrics) -> bool {
     now.state == ServerState::Leader && now.current_leader == Some(now.id)
 }
 
-/// When a quorum last followed this member; `None` when it does not lead. No read and no write depends on this.
+/// When a quorum last followed this member; `None` when it does not lead. No read and no write
+/// depends on this.
 fn last_quorum(now: &RaftMetrics) -> Option<Instant> {
     if !is_leader(now) {
         return None;
@@ -216,8 +220,8 @@ fn members(now: &RaftMetrics) -> Vec<Member> {
     members.map(|(id, address)| address.member(*id, voters.contains(id))).collect()
 }
 
-/// Log entries that each other member lacks. A member that has not answered this leader yet is left out: it may have
-/// them all.
+/// Log entries that each other member lacks. A member that has not answered this leader yet is left
+/// out: it may have them all.
 fn replication_lag(now: &RaftMetrics) -> BTreeMap<u64, u64> {
     let last = now.last_log_index.unwrap_or(0);
     let Some(replication) = &now.replication else { return BTreeMap::new() };

@@ -1,5 +1,6 @@
-//! The timeouts in force. They follow the measured round trips and syncs; `docs/decisions/raft/elections-and-heartbeats.md` has the
-//! reasons. They decide only when a member acts: no read and no write is correct because of them.
+//! The timeouts in force. They follow the measured round trips and syncs;
+//! `docs/decisions/raft/elections-and-heartbeats.md` has the reasons. They decide only when a
+//! member acts: no read and no write is correct because of them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,8 @@ use tokio::time::Instant;
 use crate::config::Timing;
 use crate::log::pending_writes::PendingWrites;
 
-/// Limit for one call to another member: several long round trips with a lost packet. Callers give up sooner when the leader changes.
+/// Limit for one call to another member: several long round trips with a lost packet. Callers give
+/// up sooner when the leader changes.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The shortest election timeout, in heartbeats: two in a row may be lost.
@@ -20,19 +22,23 @@ const ELECTION_HEARTBEATS: u32 = 4;
 /// A longer round trip or sync is a fault, and counts as this long.
 const SAMPLE_MAX: Duration = Duration::from_secs(1);
 
-/// A leader's silence is forgotten over this time. Loss and overload come in bursts that are seconds apart.
+/// A leader's silence is forgotten over this time. Loss and overload come in bursts that are
+/// seconds apart.
 const SILENCE_MEMORY_S: u64 = 30;
 
 /// A scheduling delay excuses late answers for this long.
 const SCHEDULING_MEMORY_S: u64 = 3;
 
-/// Failed elections stretch a round to this many times its length at most, so that a healed cluster does not wait long.
+/// Failed elections stretch a round to this many times its length at most, so that a healed cluster
+/// does not wait long.
 const BACKOFF_MAX: u32 = 8;
 
-/// Clients are sent elsewhere when an election is overdue by this time. Shorter gaps cost them less than moving does.
+/// Clients are sent elsewhere when an election is overdue by this time. Shorter gaps cost them less
+/// than moving does.
 const OVERDUE: Duration = Duration::from_secs(2);
 
-/// A starting member waits at least this long for a silent peer: a few lost packets, and less than an election of etcd.
+/// A starting member waits at least this long for a silent peer: a few lost packets, and less than
+/// an election of etcd.
 const WITNESS_WAIT_MIN: Duration = Duration::from_secs(1);
 
 /// The longest recent delay, fading over `MEMORY_S` seconds.
@@ -76,7 +82,8 @@ impl Timeouts {
         Self { timing, writes, measured: Mutex::default() }
     }
 
-    /// Sets the round trip that this member needs to reach a quorum, and the longest of any link that it uses.
+    /// Sets the round trip that this member needs to reach a quorum, and the longest of any link
+    /// that it uses.
     pub(crate) fn set_round_trips(&self, quorum: Duration, longest: Duration) {
         let mut measured = self.measured.lock();
         measured.round_trip = quorum.min(SAMPLE_MAX);
@@ -89,12 +96,14 @@ impl Timeouts {
         measured.longest_dial = measured.longest_dial.max(took.min(SAMPLE_MAX));
     }
 
-    /// How long a starting member waits for silent peers. TCP, TLS and the question take three round trips, and a lost packet two.
+    /// How long a starting member waits for silent peers. TCP, TLS and the question take three
+    /// round trips, and a lost packet two.
     pub(crate) fn witnesses(&self) -> Duration {
         WITNESS_WAIT_MIN.max(self.measured.lock().longest_dial * 5)
     }
 
-    /// Records the time between two messages of one leader. The cap keeps a failover on a bad LAN below a second.
+    /// Records the time between two messages of one leader. The cap keeps a failover on a bad LAN
+    /// below a second.
     pub(crate) fn record_silence(&self, silence: Duration) {
         self.measured.lock().silence.record(silence.min(self.timing.heartbeat * 3));
     }
@@ -117,24 +126,28 @@ impl Timeouts {
         self.writes.latest().min(SAMPLE_MAX)
     }
 
-    /// How long a leader may be silent. TCP needs up to two round trips to replace a lost heartbeat.
+    /// How long a leader may be silent. TCP needs up to two round trips to replace a lost
+    /// heartbeat.
     pub(crate) fn election(&self) -> Duration {
         let measured = self.measured.lock();
         let by_distance = self.timing.heartbeat * ELECTION_HEARTBEATS + measured.round_trip * 2;
         self.timing.election.unwrap_or(by_distance.max(measured.silence.get() * 2))
     }
 
-    /// How long after a leader's last message a follower refuses pre-votes. It ends before the first candidate asks.
+    /// How long after a leader's last message a follower refuses pre-votes. It ends before the
+    /// first candidate asks.
     pub(crate) fn lease(&self) -> Duration {
         self.election() * 3 / 4
     }
 
-    /// How long a round of votes may take after this many failed ones. The candidate syncs its vote, and then the voters do.
+    /// How long a round of votes may take after this many failed ones. The candidate syncs its
+    /// vote, and then the voters do.
     pub(crate) fn round(&self, failures: u32) -> Duration {
         (self.lease() + self.sync() * 2) * failures.saturating_add(1).min(BACKOFF_MAX)
     }
 
-    /// How long a member may be without a quorum before it says so. By then a leader has stopped logging writes.
+    /// How long a member may be without a quorum before it says so. By then a leader has stopped
+    /// logging writes.
     pub(crate) fn quorum_loss(&self) -> Duration {
         (self.election() + self.round(0) + OVERDUE).max(self.timing.write_lease())
     }

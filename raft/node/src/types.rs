@@ -10,8 +10,8 @@ use raft_state::store::{Member, MemberKind};
 use serde::{Deserialize, Serialize};
 
 openraft::declare_raft_types!(
-    /// Leaders of one term are told apart by their id (`leader_id_adv`): of two candidates in a term the one with the
-    /// higher id wins the votes, so that elections do not split.
+    /// Leaders of one term are told apart by their id (`leader_id_adv`): of two candidates in a
+    /// term the one with the higher id wins the votes, so that elections do not split.
     pub(crate) TypeConfig:
         D = Commands,
         R = (),
@@ -19,8 +19,8 @@ openraft::declare_raft_types!(
         AsyncRuntime = crate::runtime::Runtime,
 );
 
-/// The payload of a log entry with commands, see `log/payload.rs`. The log stores these bytes, peers exchange them, and
-/// only the state machine decodes them.
+/// The payload of a log entry with commands, see `log/payload.rs`. The log stores these bytes,
+/// peers exchange them, and only the state machine decodes them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Commands(pub(crate) Bytes);
 
@@ -47,7 +47,8 @@ pub(crate) struct Address {
     /// URL of the etcd API; empty when the member does not serve it.
     pub(crate) etcd: String,
     pub(crate) kind: MemberKind,
-    /// The birth of a first member's data folder, see `docs/internals/admission.md`; 0 for members that joined later.
+    /// The birth of a first member's data folder, see `docs/internals/admission.md`; 0 for members
+    /// that joined later.
     pub(crate) birth: u64,
 }
 
@@ -65,7 +66,8 @@ impl From<&Member> for Address {
 }
 
 impl Address {
-    /// Whether no member has joined under this id yet: it is reserved for the one that joins with this peer address.
+    /// Whether no member has joined under this id yet: it is reserved for the one that joins with
+    /// this peer address.
     pub(crate) fn is_reserved(&self) -> bool {
         self.name.is_empty()
     }
@@ -111,13 +113,15 @@ pub(crate) fn position(last: Option<LogId>) -> Position {
     })
 }
 
-/// The metrics of the Raft core: its role, its term, its log, and as the leader the progress of its followers.
+/// The metrics of the Raft core: its role, its term, its log, and as the leader the progress of its
+/// followers.
 pub(crate) type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
 
 /// The id and the peer address of a member. The id is 0 where only the address is known.
 pub(crate) type MemberAddress = (u64, String);
 
-/// Whether the members for which `has` is true are a majority, of each set of voters while the membership is changing.
+/// Whether the members for which `has` is true are a majority, of each set of voters while the
+/// membership is changing.
 pub(crate) fn is_quorum(membership: &StoredMembership, has: impl Fn(&u64) -> bool) -> bool {
     let sets = membership.membership().get_joint_config();
     sets.iter().all(|set| set.iter().filter(|id| has(id)).count() > set.len() / 2)

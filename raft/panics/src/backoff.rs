@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// The first pause. The same input mostly panics again, and each panic costs a log line and an event.
+/// The first pause. The same input mostly panics again, and each panic costs a log line and an
+/// event.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// The longest pause: an object that a user has corrected is picked up within it.
 const PAUSE_MAX: Duration = Duration::from_secs(60);

@@ -1,10 +1,12 @@
-//! Panic boundaries: a panic inside one fails that piece of work, and any other panic stops the process.
+//! Panic boundaries: a panic inside one fails that piece of work, and any other panic stops the
+//! process.
 //!
-//! Raft, the log and the state machine run outside all boundaries: a master that goes on with a broken invariant could damage
-//! the cluster. Work for one request or one object runs inside one, so that no input can end a master or an agent.
+//! Raft, the log and the state machine run outside all boundaries: a master that goes on with a
+//! broken invariant could damage the cluster. Work for one request or one object runs inside one,
+//! so that no input can end a master or an agent.
 //!
-//! The code around a boundary must leave shared data usable when the work unwinds: it releases by `Drop`, and computes before it
-//! changes what others read.
+//! The code around a boundary must leave shared data usable when the work unwinds: it releases by
+//! `Drop`, and computes before it changes what others read.
 
 mod backoff;
 
@@ -115,7 +117,8 @@ pub fn contain<T>(part: Part, work: impl FnOnce() -> T) -> Result<T, Panic> {
     let was_inside = IS_INSIDE.replace(true);
     let outcome = catch_unwind(AssertUnwindSafe(work));
     IS_INSIDE.set(was_inside);
-    // A formatted message can quote the data at hand, which may be a Secret's. Only a literal is logged.
+    // A formatted message can quote the data at hand, which may be a Secret's. Only a literal is
+    // logged.
     outcome.map_err(|payload| record(part, payload.downcast_ref::<&'static str>().copied()))
 }
 

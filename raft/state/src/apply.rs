@@ -1,5 +1,5 @@
-//! The state machine: applies the commands of a log entry, and gives their outcomes, watch events and the changes for the
-//! disk.
+//! The state machine: applies the commands of a log entry, and gives their outcomes, watch events
+//! and the changes for the disk.
 
 use std::sync::Arc;
 
@@ -34,8 +34,8 @@ pub(crate) mod premise;
 mod requests;
 mod txn;
 
-/// Range deletions of one log entry make events and records of this size at once, as a full entry of puts does. Further ones are
-/// [bulk deletions](BulkDeletion).
+/// Range deletions of one log entry make events and records of this size at once, as a full entry
+/// of puts does. Further ones are [bulk deletions](BulkDeletion).
 const DELETED_BYTES_MAX: usize = 1 << 20;
 
 /// The result of applying one log entry.
@@ -50,7 +50,8 @@ pub struct ApplyResult {
 }
 
 impl ApplyResult {
-    /// Takes all events, in order. The delta must have been written, because it loses its bulk deletions.
+    /// Takes all events, in order. The delta must have been written, because it loses its bulk
+    /// deletions.
     pub fn take_events(&mut self) -> impl Iterator<Item = Event> + use<> {
         let bulk = std::mem::take(&mut self.delta.bulk_deletions)
             .into_iter()
@@ -98,7 +99,8 @@ impl State {
         }
     }
 
-    /// Loads a stored version. Records must come in ascending order: a later version of a key replaces the earlier.
+    /// Loads a stored version. Records must come in ascending order: a later version of a key
+    /// replaces the earlier.
     ///
     /// # Errors
     /// When the value cannot be decrypted.
@@ -163,7 +165,8 @@ impl State {
         self.window.forget(boot, low_water);
     }
 
-    /// Ends loading with the stored scalars. False when the loaded entries and leases do not have the stored hash.
+    /// Ends loading with the stored scalars. False when the loaded entries and leases do not have
+    /// the stored hash.
     #[must_use]
     pub fn finish_load(&mut self, scalars: Scalars) -> bool {
         let sound = self.live.scalars.hash == scalars.hash;
@@ -186,7 +189,8 @@ impl State {
         Ok(())
     }
 
-    /// Drops the oldest changes of the history without a command. The next entry's delta has the new floor.
+    /// Drops the oldest changes of the history without a command. The next entry's delta has the
+    /// new floor.
     pub fn expire_history(&mut self, through: Revision, time_ms: i64) {
         self.history.expire(through, time_ms);
     }
@@ -198,7 +202,8 @@ impl State {
         snapshot
     }
 
-    /// The hash over the whole state, see [`crate::state_hash`]: equal on all replicas at equal log indexes.
+    /// The hash over the whole state, see [`crate::state_hash`]: equal on all replicas at equal log
+    /// indexes.
     pub fn state_hash(&self) -> u128 {
         let scalars = digest_scalars(&self.live.scalars);
         scalars
@@ -207,7 +212,8 @@ impl State {
             .wrapping_add(self.live.expected_scrub_hash())
     }
 
-    /// What the live entries and leases count towards the [memory budget](crate::store::memory_budget).
+    /// What the live entries and leases count towards the [memory
+    /// budget](crate::store::memory_budget).
     pub fn size_bytes(&self) -> u64 {
         self.entry_bytes + self.live.leases().len() as u64 * OVERHEAD_BYTES
     }
@@ -222,7 +228,8 @@ impl State {
         self.apply_for(commands, &|_| true)
     }
 
-    /// As [`State::apply`]. Only the transactions of awaited commands read their ranges and have responses.
+    /// As [`State::apply`]. Only the transactions of awaited commands read their ranges and have
+    /// responses.
     pub fn apply_for(
         &mut self,
         commands: &[SequencedCommand],
@@ -438,7 +445,8 @@ impl State {
         let bytes =
             entries.iter().map(|entry| entry.key.len() + entry.value_len() + CHANGE_OVERHEAD_BYTES);
         self.deleted_bytes += bytes.sum::<usize>();
-        // The history of objects needs their events. Beside Kubernetes, no range or lease has an object.
+        // The history of objects needs their events. Beside Kubernetes, no range or lease has an
+        // object.
         let has_objects = || entries.iter().any(|entry| entry.spliced().is_some());
         if entries.is_empty() || self.deleted_bytes <= DELETED_BYTES_MAX || has_objects() {
             entries.into_iter().for_each(|entry| self.delete(change, entry));
@@ -451,7 +459,8 @@ impl State {
         change.bulk_deletions.push(BulkDeletion { first, entries });
     }
 
-    /// Commits a change and returns the store's revision. A change without records takes no revision.
+    /// Commits a change and returns the store's revision. A change without records takes no
+    /// revision.
     fn commit(&mut self, change: Change, applied: &mut ApplyResult) -> Revision {
         if change.next_key().sub > 0 {
             self.live.scalars.revision = change.revision;

@@ -1,5 +1,5 @@
-//! Cluster metadata beside the membership: which member ids were allocated, which are retired, the tokens to join with, and
-//! [records](record) of several kinds.
+//! Cluster metadata beside the membership: which member ids were allocated, which are retired, the
+//! tokens to join with, and [records](record) of several kinds.
 //!
 //! The current membership belongs to the Raft log. This part takes no revision and has no keys.
 
@@ -25,8 +25,8 @@ pub struct JoinToken {
     pub replica: bool,
     /// The name of the one member that it admits; `None` for any.
     pub name: Option<String>,
-    /// Expiry, seconds since 1970. The member that receives a request to join compares it with its own clock; apply reads no
-    /// clock.
+    /// Expiry, seconds since 1970. The member that receives a request to join compares it with its
+    /// own clock; apply reads no clock.
     pub expires_s: u64,
 }
 
@@ -131,8 +131,8 @@ impl ClusterMetadata {
         ids.chain(tokens).fold(digest_of_id(b'I', self.last_id), u128::wrapping_add)
     }
 
-    /// The changes that follow from a change of the membership: ids of new members are allocated, those of removed ones
-    /// retired.
+    /// The changes that follow from a change of the membership: ids of new members are allocated,
+    /// those of removed ones retired.
     pub(crate) fn after_membership_change(
         &self,
         before: &[u64],

@@ -29,7 +29,8 @@ pub struct CommandId {
 pub enum Command {
     /// Create, update or delete one object.
     Object(ObjectCommand),
-    /// A new leader's controller manager starts. Commands with an older epoch are void from here on.
+    /// A new leader's controller manager starts. Commands with an older epoch are void from here
+    /// on.
     OpenEpoch {
         /// Boot id of the process that hosts the manager.
         holder: u64,
@@ -48,8 +49,8 @@ pub enum Command {
         /// Id of the lease.
         id: i64,
     },
-    /// A new leader keeps the leases from here on, and gives each its full time anew. Expiries of earlier lease epochs are
-    /// void.
+    /// A new leader keeps the leases from here on, and gives each its full time anew. Expiries of
+    /// earlier lease epochs are void.
     OpenLeaseEpoch {
         /// Boot id of the leader.
         holder: u64,
@@ -65,15 +66,17 @@ pub enum Command {
     },
     /// Allocate a member id that no member has had.
     AllocateMemberId,
-    /// Create or revoke a token to join the cluster with. [Records](crate::MetadataRecord) build this command too.
+    /// Create or revoke a token to join the cluster with. [Records](crate::MetadataRecord) build
+    /// this command too.
     JoinToken {
         /// The token's public part.
         id: String,
         /// The token; `None` revokes it.
         token: Option<JoinToken>,
     },
-    /// Raise the revision above every one that a lost cluster handed out, and compact everything before, as `etcdutl snapshot
-    /// restore --bump-revision --mark-compacted` does. Recovery from one survivor begins with it.
+    /// Raise the revision above every one that a lost cluster handed out, and compact everything
+    /// before, as `etcdutl snapshot restore --bump-revision --mark-compacted` does. Recovery from
+    /// one survivor begins with it.
     BumpRevision {
         /// The amount added.
         by: Revision,
@@ -83,17 +86,20 @@ pub enum Command {
         /// The new compaction floor: reads and watches at lower revisions are refused afterwards.
         revision: Revision,
     },
-    /// Create a lease whose id may be negative, as clients of etcd's API may choose it. Builds of level 2 cannot read it.
+    /// Create a lease whose id may be negative, as clients of etcd's API may choose it. Builds of
+    /// level 2 cannot read it.
     LeaseGrantSigned {
         /// Chosen by the client; not 0.
         id: i64,
         /// Time to live, seconds.
         ttl_s: i64,
     },
-    /// Write objects of different keys if the preconditions of all hold, else none: an object and the quotas that it is charged
-    /// to. Each takes a revision of its own, in order; the outcome names that of the first. Builds of level 4 cannot read it.
+    /// Write objects of different keys if the preconditions of all hold, else none: an object and
+    /// the quotas that it is charged to. Each takes a revision of its own, in order; the outcome
+    /// names that of the first. Builds of level 4 cannot read it.
     Objects(Vec<ObjectCommand>),
-    /// Bind a join token to the machine that uses it, unless another has been first. Builds of level 5 cannot read it.
+    /// Bind a join token to the machine that uses it, unless another has been first. Builds of
+    /// level 5 cannot read it.
     ClaimJoinToken {
         /// The token's public part.
         id: String,
@@ -104,15 +110,19 @@ pub enum Command {
     },
     /// A write of objects, with what the history is to say of it. Builds of level 6 cannot read it.
     Attributed(Attribution, Box<Command>),
-    /// Change what the history of objects holds. It takes no revision. Builds of level 6 cannot read it.
+    /// Change what the history of objects holds. It takes no revision. Builds of level 6 cannot
+    /// read it.
     History(HistoryCommand),
-    /// Write an object if its quotas have room for the charges, else refuse it as a conflict. The quotas take later revisions in
-    /// the same log entry, which they share with other charges. Builds of level 7 cannot read it.
+    /// Write an object if its quotas have room for the charges, else refuse it as a conflict. The
+    /// quotas take later revisions in the same log entry, which they share with other charges.
+    /// Builds of level 7 cannot read it.
     Charged(ObjectCommand, Vec<Charge>),
-    /// A write of objects that is refused unless its premise holds. It stands inside its attribution. Builds of level 8 cannot read it.
+    /// A write of objects that is refused unless its premise holds. It stands inside its
+    /// attribution. Builds of level 8 cannot read it.
     Premised(Premise, Box<Command>),
-    /// A write with a client's id, and the note for its [record](crate::RequestRecord). A known id is refused as a false premise.
-    /// It stands inside its attribution. Builds of level 9 cannot read it.
+    /// A write with a client's id, and the note for its [record](crate::RequestRecord). A known id
+    /// is refused as a false premise. It stands inside its attribution. Builds of level 9 cannot
+    /// read it.
     Identified(RequestId, String, Box<Command>),
 }
 
@@ -144,7 +154,8 @@ pub struct Attribution {
     pub time_ms: i64,
     /// The author of each write, in order. The last one stands for all further writes.
     pub authors: Vec<Author>,
-    /// The write is an update that changes nothing that anybody will ask for: history leaves it out.
+    /// The write is an update that changes nothing that anybody will ask for: history leaves it
+    /// out.
     pub is_heartbeat: bool,
 }
 
@@ -176,7 +187,8 @@ pub enum HistoryCommand {
         /// The time from which on all changes are kept.
         time_ms: i64,
     },
-    /// Drop the oldest changes of one key. The proposer has looked them up, so that apply reads no disk.
+    /// Drop the oldest changes of one key. The proposer has looked them up, so that apply reads no
+    /// disk.
     Purge {
         /// The key.
         key: Bytes,
@@ -185,12 +197,14 @@ pub enum HistoryCommand {
     },
 }
 
-/// A conditional write of one key. It touches no other key, so that a watch cut after any event resumes without a gap.
+/// A conditional write of one key. It touches no other key, so that a watch cut after any event
+/// resumes without a gap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ObjectCommand {
     /// `/registry/<group>/<resource>/[<namespace>/]<name>`; the core group is written `core`.
     pub key: Bytes,
-    /// The controller manager's epoch; `None` for users' writes. An epoch other than the current one voids the command.
+    /// The controller manager's epoch; `None` for users' writes. An epoch other than the current
+    /// one voids the command.
     pub epoch: Option<Epoch>,
     /// The precondition at apply.
     pub expect: Expect,
@@ -223,7 +237,8 @@ pub enum Action {
 pub struct SequencedCommand {
     /// The identity, equal on every retry.
     pub id: CommandId,
-    /// The master has the outcomes of all sequences of the same boot up to this one, or has given up on them.
+    /// The master has the outcomes of all sequences of the same boot up to this one, or has given
+    /// up on them.
     pub low_water: u64,
     /// The command.
     pub command: Command,

@@ -39,13 +39,15 @@ pub struct Entry {
     /// The lease that the key is attached to; 0 for none.
     pub lease: i64,
     layout: Layout,
-    /// Digest of key, stored bytes and revisions: a summand of [`Snapshot::hash`](crate::Snapshot::hash).
+    /// Digest of key, stored bytes and revisions: a summand of
+    /// [`Snapshot::hash`](crate::Snapshot::hash).
     pub digest: u128,
     /// See [`Entry::forms`]. The outer box makes the pointer a thin one.
     forms: OnceBox<Box<dyn Any + Send + Sync>>,
 }
 
-// With the counts of its `Arc` this fills a size class of the allocator. One more byte would cost 16 for each key.
+// With the counts of its `Arc` this fills a size class of the allocator. One more byte would cost
+// 16 for each key.
 const _: () = assert!(size_of::<Entry>() <= 96);
 
 enum StoredValue {
@@ -58,11 +60,13 @@ struct SharedValue {
     base: Arc<Entry>,
     delta: Box<[u8]>,
     length: u32,
-    /// [`Entry::derived_bytes`], if it is known and fits. A wider number would cost 16 bytes for each object.
+    /// [`Entry::derived_bytes`], if it is known and fits. A wider number would cost 16 bytes for
+    /// each object.
     derived_bytes: Option<u16>,
 }
 
-/// The kind of a value's payload in the lowest bits, and above them the offset of the resource version in an object.
+/// The kind of a value's payload in the lowest bits, and above them the offset of the resource
+/// version in an object.
 #[derive(Clone, Copy)]
 struct Layout(u32);
 
@@ -97,7 +101,8 @@ impl Spliced {
 }
 
 impl Entry {
-    /// Makes the entry of a stored version. `None` for a deletion, or when the value cannot be decrypted.
+    /// Makes the entry of a stored version. `None` for a deletion, or when the value cannot be
+    /// decrypted.
     pub fn from_record<B: Deref<Target = [u8]>>(
         at: RevisionKey,
         record: &VersionRecord<B>,
@@ -128,7 +133,8 @@ impl Entry {
         })
     }
 
-    /// This version with other JSON, as [`Payload::Object`] has it. `None` when the offset is outside of it.
+    /// This version with other JSON, as [`Payload::Object`] has it. `None` when the offset is
+    /// outside of it.
     pub fn with_json(&self, json: &[u8], splice_at: u32) -> Option<Self> {
         let (value, layout) = (
             splice(json, splice_at, self.mod_revision)?,
@@ -150,7 +156,8 @@ impl Entry {
         }
     }
 
-    /// Position of the spliced bytes `"resourceVersion":"N",` in the value; `None` for opaque values.
+    /// Position of the spliced bytes `"resourceVersion":"N",` in the value; `None` for opaque
+    /// values.
     pub fn spliced(&self) -> Option<Spliced> {
         const AROUND_DIGITS: u32 = r#""resourceVersion":"","#.len() as u32;
         (self.layout.0 & Layout::OBJECT != 0).then(|| {
@@ -164,8 +171,8 @@ impl Entry {
         self.layout.0 & Layout::SEALED != 0
     }
 
-    /// The value that readers get: JSON with `metadata.resourceVersion` spliced in, or opaque bytes. It may be put together for
-    /// each call.
+    /// The value that readers get: JSON with `metadata.resourceVersion` spliced in, or opaque
+    /// bytes. It may be put together for each call.
     pub fn value(&self) -> Cow<'_, [u8]> {
         match &self.value {
             StoredValue::Whole(value) => Cow::Borrowed(value),
@@ -178,7 +185,8 @@ impl Entry {
         }
     }
 
-    /// [`Entry::value`] for a reader that looks at no list named `managedFields`: the first one is mostly left out.
+    /// [`Entry::value`] for a reader that looks at no list named `managedFields`: the first one is
+    /// mostly left out.
     pub fn value_without_managed_fields(&self) -> Cow<'_, [u8]> {
         let value = self.value();
         match managed_fields::find(&value) {
@@ -214,7 +222,8 @@ impl Entry {
         size_of::<Self>() + self.key.len() + self.value_len()
     }
 
-    /// [`Entry::value`], to be kept or sent. It may hold on to the entry, so it must not be kept in [`Entry::forms`].
+    /// [`Entry::value`], to be kept or sent. It may hold on to the entry, so it must not be kept in
+    /// [`Entry::forms`].
     pub fn bytes(self: &Arc<Self>) -> Bytes {
         struct Owner(Arc<Entry>);
         impl AsRef<[u8]> for Owner {
@@ -250,8 +259,9 @@ impl Entry {
         Self { key, value, mod_revision: at.revision, sub: at.sub, digest: 0, forms, ..*self }
     }
 
-    /// Other forms of this entry (decoded, table rows …), computed on first use and shared by all readers. Each entry has one type
-    /// of forms, owned by the layer that serves the key's resource (`api/rest` for objects).
+    /// Other forms of this entry (decoded, table rows …), computed on first use and shared by all
+    /// readers. Each entry has one type of forms, owned by the layer that serves the key's resource
+    /// (`api/rest` for objects).
     ///
     /// # Panics
     /// When two callers ask for different types.
@@ -276,8 +286,8 @@ impl Entry {
         )
     }
 
-    /// Recomputes the digest from the bytes in memory. For an encrypted version, whose stored form is not in memory, the
-    /// digest is the remembered one.
+    /// Recomputes the digest from the bytes in memory. For an encrypted version, whose stored form
+    /// is not in memory, the digest is the remembered one.
     pub(crate) fn recomputed_digest(&self) -> u128 {
         if self.is_sealed() {
             return self.digest;
@@ -308,10 +318,12 @@ fn join(head: &[u8], tail: &[u8], revision: Revision) -> StoredValue {
     StoredValue::Whole([head, member.as_bytes(), tail].concat().into())
 }
 
-/// Digest of a live version. It covers the stored form, so that replicas agree whichever encryption keys they hold.
+/// Digest of a live version. It covers the stored form, so that replicas agree whichever encryption
+/// keys they hold.
 fn digest(key: &[u8], numbers: [u64; 4], stored: [&[u8]; 2]) -> u128 {
     let (length, numbers) = ((key.len() as u64).to_le_bytes(), numbers.map(u64::to_le_bytes));
-    // Unlike xxhash-rust's, this XXH3 is quick to set up, and finds the processor's vector instructions at run time.
+    // Unlike xxhash-rust's, this XXH3 is quick to set up, and finds the processor's vector
+    // instructions at run time.
     let mut hasher = RawHasher::new(SecretBuffer::default());
     for part in [&length, key, numbers.as_flattened(), stored[0], stored[1]] {
         hasher.write(part);

@@ -1,4 +1,5 @@
-//! History: past events from stored versions, for watches and reads that are behind the watch cache.
+//! History: past events from stored versions, for watches and reads that are behind the watch
+//! cache.
 
 pub(crate) mod version_index;
 
@@ -53,8 +54,9 @@ pub trait History: Send + Sync + 'static {
 /// A version with its storage key.
 pub type StoredVersion = (RevisionKey, VersionRecord);
 
-/// Follows each of the `later` versions back to the version that its key had at `revision`. The keys must have existed then.
-/// It ends early after a megabyte of values. `None` when a version is missing, because `revision` is compacted.
+/// Follows each of the `later` versions back to the version that its key had at `revision`. The
+/// keys must have existed then. It ends early after a megabyte of values. `None` when a version is
+/// missing, because `revision` is compacted.
 pub fn walk_back(
     later: &[RevisionKey],
     revision: Revision,
@@ -85,7 +87,8 @@ impl StoredChange {
         self.record.previous.is_some() && self.previous.is_none()
     }
 
-    /// The change as an event without the superseded version. `None` when the value cannot be decrypted.
+    /// The change as an event without the superseded version. `None` when the value cannot be
+    /// decrypted.
     pub fn event_without_previous(&self, keyring: &dyn Keyring) -> Option<Event> {
         let deleted = self.record.payload.is_none();
         // A deletion has no value: all that is left of the key is its name.
@@ -100,7 +103,8 @@ impl StoredChange {
         Some(Event { revision: self.at.revision, entry: Arc::new(entry), previous: None, deleted })
     }
 
-    /// The change as an event; `None` when the superseded version is compacted, or a value cannot be decrypted.
+    /// The change as an event; `None` when the superseded version is compacted, or a value cannot
+    /// be decrypted.
     pub fn event(&self, keyring: &dyn Keyring) -> Option<Event> {
         let previous = match self.record.previous {
             None => None,

@@ -6,20 +6,22 @@ use crate::payload::Payload;
 
 /// The cluster's encryption keys. The same on every member, so that apply gives equal states.
 pub trait Keyring: Send + Sync + 'static {
-    /// Whether this member's configuration asks to encrypt the object with this key. Secrets are encrypted in any case.
-    /// Only proposers ask, so members may differ.
+    /// Whether this member's configuration asks to encrypt the object with this key. Secrets are
+    /// encrypted in any case. Only proposers ask, so members may differ.
     fn encrypts(&self, _key: &[u8]) -> bool {
         false
     }
 
-    /// Decrypts a value; `None` when no key fits or the value was altered. The associated data is `key`.
+    /// Decrypts a value; `None` when no key fits or the value was altered. The associated data is
+    /// `key`.
     fn open(&self, key: &[u8], key_id: u32, nonce: &[u8; 12], ciphertext: &[u8]) -> Option<Bytes>;
 
-    /// Encrypts an object's JSON with the newest key and a fresh nonce. Called before a proposal, never at apply.
+    /// Encrypts an object's JSON with the newest key and a fresh nonce. Called before a proposal,
+    /// never at apply.
     fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload;
 
-    /// A message's digest under each key, retired ones included. The first is that of the key that encrypts, which all members have.
-    /// A keyring without keys has none.
+    /// A message's digest under each key, retired ones included. The first is that of the key that
+    /// encrypts, which all members have. A keyring without keys has none.
     fn keyed_digests(&self, _message: &[u8]) -> Vec<[u8; 16]> {
         Vec::new()
     }

@@ -5,8 +5,8 @@ use std::ops::Bound;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The key that no client can name, for etcd's API refuses the empty key. The users and roles of etcd's API are stored under
-/// it.
+/// The key that no client can name, for etcd's API refuses the empty key. The users and roles of
+/// etcd's API are stored under it.
 pub const RESERVED_KEY: &[u8] = b"";
 
 /// A range of keys: one key, or an interval.
@@ -51,7 +51,8 @@ impl KeyRange {
         Self { start: prefix, end }
     }
 
-    /// The range of an etcd request: without a `range_end` the key alone, with a zero byte all keys from this one on.
+    /// The range of an etcd request: without a `range_end` the key alone, with a zero byte all keys
+    /// from this one on.
     pub fn etcd(key: Bytes, range_end: Bytes) -> Self {
         let end = match &range_end[..] {
             [] => RangeEnd::Same,

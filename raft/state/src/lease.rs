@@ -1,9 +1,10 @@
 //! Leases: their replicated part.
 //!
-//! The state knows that a lease exists, its TTL, and the keys attached to it. *When* a lease ends is not replicated: the
-//! leader measures the time on its monotonic clock and answers renewals without a log entry. Only the end is a command,
-//! [`crate::Command::LeaseExpire`]. It names the grant and the lease epoch of the leader that measured, so that it cannot end
-//! a lease that was granted anew under the same id, or that a later leader renewed.
+//! The state knows that a lease exists, its TTL, and the keys attached to it. *When* a lease ends
+//! is not replicated: the leader measures the time on its monotonic clock and answers renewals
+//! without a log entry. Only the end is a command, [`crate::Command::LeaseExpire`]. It names the
+//! grant and the lease epoch of the leader that measured, so that it cannot end a lease that was
+//! granted anew under the same id, or that a later leader renewed.
 
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_128;

@@ -1,10 +1,13 @@
-//! The replicated state machine: an MVCC keyspace with revisions, leases, epochs, compaction and watch events.
+//! The replicated state machine: an MVCC keyspace with revisions, leases, epochs, compaction and
+//! watch events.
 //!
-//! Pure: equal command sequences give equal states, byte for byte. Time, randomness and identifiers come in through the
-//! commands; nothing here reads a clock, spawns, blocks or does I/O. [`store::Store`] is what the layers above build on.
+//! Pure: equal command sequences give equal states, byte for byte. Time, randomness and identifiers
+//! come in through the commands; nothing here reads a clock, spawns, blocks or does I/O.
+//! [`store::Store`] is what the layers above build on.
 //!
 //! Invariants:
-//! - a command that changes a key takes the next revision; epochs, refusals and compactions take none;
+//! - a command that changes a key takes the next revision; epochs, refusals and compactions take
+//!   none;
 //! - `apply` is total: every command has an outcome, a refusal is an outcome too;
 //! - a [`Snapshot`] is O(1) to take, needs no lock to read, and never changes afterwards;
 //! - the [`watch_cache::WatchCache`] publishes events ordered by revision, without gaps;
@@ -70,8 +73,10 @@ pub use txn::Txn;
 pub use version_record::{RevisionKey, VersionRecord};
 pub use watch_cache::WatchCache;
 
-/// The cluster-wide revision counter. `metadata.resourceVersion` is the mod revision of an entry, in decimal.
+/// The cluster-wide revision counter. `metadata.resourceVersion` is the mod revision of an entry,
+/// in decimal.
 pub type Revision = u64;
 
-/// The fencing number of a controller manager: each leader opens the next one with [`Command::OpenEpoch`].
+/// The fencing number of a controller manager: each leader opens the next one with
+/// [`Command::OpenEpoch`].
 pub type Epoch = u64;

@@ -1,4 +1,5 @@
-//! The outcome of a command at apply: success with its revision, or a refusal. Equal on every replica.
+//! The outcome of a command at apply: success with its revision, or a refusal. Equal on every
+//! replica.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +28,8 @@ pub enum Outcome {
         revision: Revision,
         /// Whether all its compares held.
         succeeded: bool,
-        /// The responses of its operations; only on the member that proposed it, see [`OpResponses`].
+        /// The responses of its operations; only on the member that proposed it, see
+        /// [`OpResponses`].
         #[serde(skip)]
         responses: OpResponses,
     },
@@ -111,7 +113,8 @@ pub enum Refusal {
         /// The current epoch.
         current: Epoch,
     },
-    /// The retry window no longer holds this command's id: it may have been applied before, and is not applied again.
+    /// The retry window no longer holds this command's id: it may have been applied before, and is
+    /// not applied again.
     #[error("the outcome of this command is unknown")]
     OutcomeUnknown,
     /// Compaction at a revision that is compacted already, or not reached yet.
@@ -164,7 +167,8 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The [`Premise`](crate::Premise) of a write does not hold. No key has this revision. Outcomes are stored, and with a variant of its
-    /// own earlier builds could not open the state after a downgrade.
+    /// The [`Premise`](crate::Premise) of a write does not hold. No key has this revision. Outcomes
+    /// are stored, and with a variant of its own earlier builds could not open the state after a
+    /// downgrade.
     pub const FALSE_PREMISE: Self = Self::Conflict { mod_revision: 0 };
 }

@@ -1,17 +1,19 @@
-//! The value of a key as it is proposed, logged and stored: an object's JSON, the same encrypted, or opaque bytes.
+//! The value of a key as it is proposed, logged and stored: an object's JSON, the same encrypted,
+//! or opaque bytes.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// A value without its revision, which apply splices in. `B` is `&[u8]` where it borrows from a stored record.
+/// A value without its revision, which apply splices in. `B` is `&[u8]` where it borrows from a
+/// stored record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Payload<B = Bytes> {
     /// JSON of an object in its storage version, without `metadata.resourceVersion`.
     Object {
         /// The JSON.
         json: B,
-        /// Byte offset just after the `{` of `metadata`, where `"resourceVersion":"N",` is spliced in at apply.
-        /// `metadata` is never empty: it has a name.
+        /// Byte offset just after the `{` of `metadata`, where `"resourceVersion":"N",` is spliced
+        /// in at apply. `metadata` is never empty: it has a name.
         splice_at: u32,
     },
     /// The same, encrypted (Secrets). Log, state files and snapshots hold this form only.

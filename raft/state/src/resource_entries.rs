@@ -10,12 +10,14 @@ use crate::entry_tree::EntryTree;
 pub struct ResourceEntries(pub(crate) EntryTree);
 
 impl ResourceEntries {
-    /// Whether both are known to hold the same entries, in O(1). Equal ones from different sources count as different.
+    /// Whether both are known to hold the same entries, in O(1). Equal ones from different sources
+    /// count as different.
     pub fn is_same(&self, other: &Self) -> bool {
         self.0.is_same(&other.0)
     }
 
-    /// The entry before and after, of every key that differs, in key order. Takes time proportional to the difference.
+    /// The entry before and after, of every key that differs, in key order. Takes time proportional
+    /// to the difference.
     pub fn changes_since<'a>(
         &'a self,
         old: &'a Self,

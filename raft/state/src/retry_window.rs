@@ -1,6 +1,8 @@
-//! The retry window: outcomes of recent commands, so that a command that arrives twice is applied once.
+//! The retry window: outcomes of recent commands, so that a command that arrives twice is applied
+//! once.
 //!
-//! This is the session table of the Raft dissertation (section 6.3), with one session for each process of a master.
+//! This is the session table of the Raft dissertation (section 6.3), with one session for each
+//! process of a master.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +21,8 @@ struct Boot {
     outcomes: BTreeMap<u64, Outcome>,
 }
 
-/// The outcomes of all boots. Replicated state: the commands carry the low-water marks that trim it, so that it is equal on
-/// all replicas.
+/// The outcomes of all boots. Replicated state: the commands carry the low-water marks that trim
+/// it, so that it is equal on all replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetryWindow {
     boots: BTreeMap<u64, Boot>,
@@ -29,7 +31,8 @@ pub struct RetryWindow {
 }
 
 impl RetryWindow {
-    /// The outcome of a command that was applied before; `OutcomeUnknown` when it may have been, and its outcome is dropped.
+    /// The outcome of a command that was applied before; `OutcomeUnknown` when it may have been,
+    /// and its outcome is dropped.
     pub fn outcome(&self, id: CommandId) -> Option<Outcome> {
         let boot = self.boots.get(&id.boot)?;
         if let Some(outcome) = boot.outcomes.get(&id.sequence) {
@@ -53,7 +56,8 @@ impl RetryWindow {
         self.sum
     }
 
-    /// Drops the outcomes of a boot up to `low_water`, and those beyond the bound. Returns the new mark when it rose.
+    /// Drops the outcomes of a boot up to `low_water`, and those beyond the bound. Returns the new
+    /// mark when it rose.
     pub fn forget(&mut self, boot: u64, low_water: u64) -> Option<u64> {
         let entry = self.boots.entry(boot).or_default();
         let excess = entry.outcomes.len().saturating_sub(OUTCOMES_PER_BOOT_MAX);

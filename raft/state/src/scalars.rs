@@ -1,4 +1,5 @@
-//! The scalars of the replicated state: revision, epochs, compaction floor and hash of the live entries.
+//! The scalars of the replicated state: revision, epochs, compaction floor and hash of the live
+//! entries.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +18,7 @@ pub struct Scalars {
     pub hash: u128,
     /// Number of leases granted so far.
     pub grants: u64,
-    /// The lease epoch: counts the leaders that have kept the leases. An expiry of an earlier one is void.
+    /// The lease epoch: counts the leaders that have kept the leases. An expiry of an earlier one
+    /// is void.
     pub lease_epoch: u64,
 }

@@ -22,8 +22,8 @@ use crate::{Epoch, Policies, Premise, Revision, is_policy};
 
 /// The state at one revision. O(1) to take and to clone; readers need no lock.
 ///
-/// The keys of a resource, `/registry/<group>/<resource>/…`, share a persistent tree, so that writes to one resource
-/// do not slow another. All other keys share one more.
+/// The keys of a resource, `/registry/<group>/<resource>/…`, share a persistent tree, so that
+/// writes to one resource do not slow another. All other keys share one more.
 #[derive(Clone, Debug, Default)]
 pub struct Snapshot {
     pub(crate) scalars: Scalars,
@@ -51,10 +51,12 @@ pub struct HashScrub {
     next: Bytes,
 }
 
-/// The partition of a key: `/registry/<group>/<resource>/`, or the empty prefix for keys of another shape.
+/// The partition of a key: `/registry/<group>/<resource>/`, or the empty prefix for keys of another
+/// shape.
 pub fn partition(key: &[u8]) -> &[u8] {
     const ROOT: &[u8] = b"/registry/";
-    // Not `b""`, which points at no memory: with AVX-512, comparing that takes the processor 100 ns.
+    // Not `b""`, which points at no memory: with AVX-512, comparing that takes the processor 100
+    // ns.
     let none = &key[..0];
     if !key.starts_with(ROOT) {
         return none;
@@ -106,8 +108,8 @@ impl Snapshot {
         self.hash().wrapping_add(self.cluster_metadata.sum())
     }
 
-    /// Recomputes the hash from the values in memory, about `bytes_max` bytes of them in one call. A difference from
-    /// [`Snapshot::expected_scrub_hash`] at the end is a memory error.
+    /// Recomputes the hash from the values in memory, about `bytes_max` bytes of them in one call.
+    /// A difference from [`Snapshot::expected_scrub_hash`] at the end is a memory error.
     pub fn scrub(&self, scrub: &mut HashScrub, bytes_max: u64) {
         if scrub.next.is_empty() {
             let leases = self.leases.iter().map(|(id, lease)| lease.digest(*id));
@@ -148,7 +150,8 @@ impl Snapshot {
         self.leases.get(&id)
     }
 
-    /// All leases. A clone of the map is O(1), and comparing two takes time proportional to their difference.
+    /// All leases. A clone of the map is O(1), and comparing two takes time proportional to their
+    /// difference.
     pub fn leases(&self) -> &OrdMap<i64, Lease> {
         &self.leases
     }
@@ -180,10 +183,11 @@ impl Snapshot {
         premise.holds(self.policies, |key| Some(self.get(key)?.mod_revision))
     }
 
-    /// The quota that updates keep losing to, until one of them succeeds. It is a hint for proposers of
-    /// [charges](crate::charge), and neither stored nor part of a hash.
+    /// The quota that updates keep losing to, until one of them succeeds. It is a hint for
+    /// proposers of [charges](crate::charge), and neither stored nor part of a hash.
     pub fn contended_quota(&self) -> Option<&Entry> {
-        /// The controller's counts lose once or twice to any steady stream of charges, and can wait.
+        /// The controller's counts lose once or twice to any steady stream of charges, and can
+        /// wait.
         const LOSSES_MIN: u32 = 3;
         self.lost_updates
             .as_ref()
@@ -210,8 +214,8 @@ impl Snapshot {
         if keys.is_empty() {
             return Box::new(std::iter::empty());
         }
-        // The resources' partitions are intervals of keys that do not overlap: chained, they are in key order. Merged with
-        // the partition of all other keys the result is too.
+        // The resources' partitions are intervals of keys that do not overlap: chained, they are in
+        // key order. Merged with the partition of all other keys the result is too.
         let home = partition(&keys.start);
         let first = if home.is_empty() { &keys.start[..] } else { home };
         let named = self.partitions.range::<_, [u8]>((Bound::Included(first), keys.upper()));
@@ -230,7 +234,8 @@ impl Snapshot {
         }))
     }
 
-    /// Live entries whose keys start with `prefix`, in key order, beginning after `after` when given (exclusive).
+    /// Live entries whose keys start with `prefix`, in key order, beginning after `after` when
+    /// given (exclusive).
     pub fn range<'a>(
         &'a self,
         prefix: &'a [u8],
@@ -351,7 +356,8 @@ impl Snapshot {
         }
     }
 
-    /// Undoes an event: exact reads at older revisions undo all later ones. Leases have no revisions and stay as they are.
+    /// Undoes an event: exact reads at older revisions undo all later ones. Leases have no
+    /// revisions and stay as they are.
     pub(crate) fn undo(&mut self, event: &Event) {
         match &event.previous {
             Some(previous) => self.put(previous.clone()),

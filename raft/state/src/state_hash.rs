@@ -1,13 +1,15 @@
-//! The state hash: a digest of the whole replicated state, by which replicas find out that they have diverged.
+//! The state hash: a digest of the whole replicated state, by which replicas find out that they
+//! have diverged.
 //!
-//! [`Snapshot::hash`](crate::Snapshot::hash) is stored with the state and covers live entries and leases.
-//! [`State::state_hash`](crate::State::state_hash) adds what is no key: revision, compaction floor, epochs, member ids, join
-//! tokens and the retry window. Two members that differ in any of these would sooner or later answer clients differently. The
-//! node adds the membership.
+//! [`Snapshot::hash`](crate::Snapshot::hash) is stored with the state and covers live entries and
+//! leases. [`State::state_hash`](crate::State::state_hash) adds what is no key: revision,
+//! compaction floor, epochs, member ids, join tokens and the retry window. Two members that differ
+//! in any of these would sooner or later answer clients differently. The node adds the membership.
 //!
-//! Builds of different age must come to the same hash. So numbers enter the digests in a fixed order, not as a codec writes
-//! them. A change of what the hash covers needs another field in the peers' protocol (`CompareResponse`): otherwise builds
-//! with different notions of the hash would take each other for diverged.
+//! Builds of different age must come to the same hash. So numbers enter the digests in a fixed
+//! order, not as a codec writes them. A change of what the hash covers needs another field in the
+//! peers' protocol (`CompareResponse`): otherwise builds with different notions of the hash would
+//! take each other for diverged.
 
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -17,7 +19,8 @@ use crate::scalars::Scalars;
 
 /// Digest of numbers under a tag, which tells equal numbers of different meaning apart.
 pub fn digest_numbers(tag: u8, numbers: &[u64]) -> u128 {
-    // One buffer and one call: a streaming hasher takes half a kilobyte to set up, and each command needs several digests.
+    // One buffer and one call: a streaming hasher takes half a kilobyte to set up, and each command
+    // needs several digests.
     let mut bytes = Vec::with_capacity(1 + size_of_val(numbers));
     bytes.push(tag);
     bytes.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
@@ -31,7 +34,8 @@ pub(crate) fn digest_scalars(scalars: &Scalars) -> u128 {
 }
 
 impl Outcome {
-    /// The digest that this outcome of a command adds to the state's hash while the retry window holds it.
+    /// The digest that this outcome of a command adds to the state's hash while the retry window
+    /// holds it.
     pub(crate) fn digest(&self, id: CommandId) -> u128 {
         let numbers = match self {
             Self::Done { revision } => [1, *revision, 0, 0, 0],

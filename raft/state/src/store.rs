@@ -18,12 +18,14 @@ use crate::{Command, Epoch, Event, KeyRange, Outcome, Revision, Snapshot};
 /// A boxed future: it keeps the store usable as a trait object.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// The replicated store on one member. Every member serves every call: proposals and linearizable reads are forwarded to the
-/// leader, and retried through elections until the deadline. Each command is applied at most once.
+/// The replicated store on one member. Every member serves every call: proposals and linearizable
+/// reads are forwarded to the leader, and retried through elections until the deadline. Each
+/// command is applied at most once.
 pub trait Store: Send + Sync + 'static {
-    /// Proposes commands and returns their outcomes, in order. The commands share a log entry if possible; other callers'
-    /// commands may be applied between them. It returns when they are applied **on this member**, so that a later
-    /// [`Store::snapshot`] holds them. An error applies to all of the commands, and says whether they may have been applied.
+    /// Proposes commands and returns their outcomes, in order. The commands share a log entry if
+    /// possible; other callers' commands may be applied between them. It returns when they are
+    /// applied **on this member**, so that a later [`Store::snapshot`] holds them. An error applies
+    /// to all of the commands, and says whether they may have been applied.
     fn propose(
         &self,
         commands: Vec<Command>,
@@ -47,7 +49,8 @@ pub trait Store: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Snapshot, ReadError>>;
 
-    /// Reads a part of the state at an exact revision. Unlike [`ReadLevel::Exact`], it need not load the old values of other keys.
+    /// Reads a part of the state at an exact revision. Unlike [`ReadLevel::Exact`], it need not
+    /// load the old values of other keys.
     fn read_past(
         &self,
         read: PastRead,
@@ -57,21 +60,22 @@ pub trait Store: Send + Sync + 'static {
         Box::pin(async move { Ok(PastState::whole(whole.await?)) })
     }
 
-    /// This member's latest applied state, without waiting: for reads that may be stale (`resourceVersion=0`), and for
-    /// callers that know it to be fresh.
+    /// This member's latest applied state, without waiting: for reads that may be stale
+    /// (`resourceVersion=0`), and for callers that know it to be fresh.
     fn snapshot(&self) -> Snapshot;
 
-    /// Watches the events of `prefix` with revisions above `after`, which may be any uncompacted revision. A cursor ahead of
-    /// this member waits.
+    /// Watches the events of `prefix` with revisions above `after`, which may be any uncompacted
+    /// revision. A cursor ahead of this member waits.
     fn watch(&self, prefix: &[u8], after: Revision) -> Result<Box<dyn Cursor>, WatchError>;
 
-    /// Watches the events of `prefix` from revision `first` on. Unlike [`Store::watch`] it may start at the compaction floor
-    /// itself, as etcd's watches do. Events at the floor may lack [`Event::previous`], for the superseded versions are
-    /// compacted.
+    /// Watches the events of `prefix` from revision `first` on. Unlike [`Store::watch`] it may
+    /// start at the compaction floor itself, as etcd's watches do. Events at the floor may lack
+    /// [`Event::previous`], for the superseded versions are compacted.
     fn watch_from(&self, prefix: &[u8], first: Revision) -> Result<Box<dyn Cursor>, WatchError>;
 
-    /// Renews leases, and returns the time that each has left; `None` for one that does not exist. It makes no log entry: the
-    /// leader measures the time, and answers only after a quorum has confirmed its leadership.
+    /// Renews leases, and returns the time that each has left; `None` for one that does not exist.
+    /// It makes no log entry: the leader measures the time, and answers only after a quorum has
+    /// confirmed its leadership.
     fn lease_keep_alive(
         &self,
         ids: Vec<i64>,
@@ -85,7 +89,8 @@ pub trait Store: Send + Sync + 'static {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Vec<Option<LeaseTime>>, ReadError>>;
 
-    /// The state of this member and its cluster. Changes can be awaited, but for those of the applied index and the revision alone.
+    /// The state of this member and its cluster. Changes can be awaited, but for those of the
+    /// applied index and the revision alone.
     fn status(&self) -> watch::Receiver<StoreStatus>;
 
     /// The size of the store and its memory budget; `None` when it has no budget.
@@ -98,13 +103,14 @@ pub trait Store: Send + Sync + 'static {
         None
     }
 
-    /// Drops this member's history up to a revision, whose time is given, with the next log entry. It is for a cluster whose
-    /// feature level has no command for that.
+    /// Drops this member's history up to a revision, whose time is given, with the next log entry.
+    /// It is for a cluster whose feature level has no command for that.
     fn expire_history(&self, _through: Revision, _time_ms: i64) {}
 }
 
-/// A lease outlasts its TTL by at least this, so that the TTL still holds when the answer to a grant or a renewal is sent. It covers
-/// a commit within one region. etcd looks for expired leases every 500 ms, which adds about as much on average.
+/// A lease outlasts its TTL by at least this, so that the TTL still holds when the answer to a
+/// grant or a renewal is sent. It covers a commit within one region. etcd looks for expired leases
+/// every 500 ms, which adds about as much on average.
 pub const LEASE_MARGIN: Duration = Duration::from_millis(200);
 
 /// The time of a lease.
@@ -112,7 +118,8 @@ pub const LEASE_MARGIN: Duration = Duration::from_millis(200);
 pub struct LeaseTime {
     /// Time to live as granted, seconds.
     pub granted_s: i64,
-    /// Time left, by the leader's clock. After a renewal it counts from the return of the call, and is at least a second.
+    /// Time left, by the leader's clock. After a renewal it counts from the return of the call, and
+    /// is at least a second.
     pub left: Duration,
 }
 
@@ -150,9 +157,11 @@ impl PastRead {
 /// The result of a [`PastRead`].
 #[derive(Clone, Debug)]
 pub struct PastState {
-    /// Has the requested keys as they were. Keys outside the range or beyond the limit may be of a later revision.
+    /// Has the requested keys as they were. Keys outside the range or beyond the limit may be of a
+    /// later revision.
     pub snapshot: Snapshot,
-    /// The number of keys that the range had. `None` when the whole range is as it was, so that the caller can count.
+    /// The number of keys that the range had. `None` when the whole range is as it was, so that the
+    /// caller can count.
     pub count: Option<usize>,
     /// The size of the versions that only this snapshot has in memory.
     pub loaded_bytes: usize,
@@ -169,24 +178,28 @@ impl PastState {
 
 /// A watch: a position in the events of a prefix, without a buffer of its own.
 pub trait Cursor: Send {
-    /// Waits for events after the position and takes about `max` of them, in order. It returns without events when the
-    /// store's revision has moved on before the call; changes of other keys need not end the wait. Dropping the future loses no event.
+    /// Waits for events after the position and takes about `max` of them, in order. It returns
+    /// without events when the store's revision has moved on before the call; changes of other keys
+    /// need not end the wait. Dropping the future loses no event.
     ///
-    /// Only a revision with many or large changes is split, see [`EventBatch::partial_revision`]. Each write of an object has a
-    /// revision of its own.
+    /// Only a revision with many or large changes is split, see [`EventBatch::partial_revision`].
+    /// Each write of an object has a revision of its own.
     fn next(&mut self, max: usize) -> BoxFuture<'_, Result<EventBatch, WatchError>>;
 
     /// Makes a wait for events also end every few seconds while the store's revision moves on.
     fn enable_progress(&mut self) {}
 
-    /// Leaves out the events up to a revision, and gives up the last batch's permit. Only the store's own cursors do so.
+    /// Leaves out the events up to a revision, and gives up the last batch's permit. Only the
+    /// store's own cursors do so.
     fn skip_to(&mut self, _revision: Revision) {}
 
-    /// Makes the cursor wait for a permit before it reads events from disk. It keeps the permit until the next batch is requested.
+    /// Makes the cursor wait for a permit before it reads events from disk. It keeps the permit
+    /// until the next batch is requested.
     fn limit_disk_reads(&mut self, _limit: Arc<dyn DiskReadLimit>) {}
 }
 
-/// A limit on the memory of watches that read from disk, each of which gets its own copy of the events.
+/// A limit on the memory of watches that read from disk, each of which gets its own copy of the
+/// events.
 pub trait DiskReadLimit: Send + Sync {
     /// Waits for the room to read a batch. Cancel-safe.
     fn reserve(&self) -> BoxFuture<'_, Box<dyn DiskReadPermit>>;
@@ -208,7 +221,8 @@ pub struct EventBatch {
 }
 
 impl EventBatch {
-    /// The revision of all events, when later batches continue it. The batch with its last part has no later revision.
+    /// The revision of all events, when later batches continue it. The batch with its last part has
+    /// no later revision.
     pub fn partial_revision(&self) -> Option<Revision> {
         self.events.last().map(|event| event.revision).filter(|revision| *revision > self.progress)
     }
@@ -225,12 +239,15 @@ pub struct StoreStatus {
     pub leader: Option<u64>,
     /// Raft term.
     pub term: u64,
-    /// Whether this member leads **and** a quorum has followed it within the lease: only then may the controller manager run.
+    /// Whether this member leads **and** a quorum has followed it within the lease: only then may
+    /// the controller manager run.
     pub leads: bool,
-    /// Whether this member can serve: it has applied the log that it started with, and knows a leader with a quorum.
+    /// Whether this member can serve: it has applied the log that it started with, and knows a
+    /// leader with a quorum.
     pub ready: bool,
-    /// Whether this member was not ready since its start, and is about to be. Its state may be empty or old, so clients must wait.
-    /// One that has a state and finds no leader is not: it serves what it has.
+    /// Whether this member was not ready since its start, and is about to be. Its state may be
+    /// empty or old, so clients must wait. One that has a state and finds no leader is not: it
+    /// serves what it has.
     pub is_catching_up: bool,
     /// The highest log index applied by this member.
     pub applied_index: u64,
@@ -264,7 +281,8 @@ impl std::fmt::Display for WriteRefusal {
 /// The reason of a [`WriteRefusal`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalReason {
-    /// Disks are nearly full, or the store is at its memory budget. Writes are accepted again as soon as there is room.
+    /// Disks are nearly full, or the store is at its memory budget. Writes are accepted again as
+    /// soon as there is room.
     NoSpace,
     /// The members have diverged, and no majority agrees.
     Diverged,
@@ -289,7 +307,8 @@ pub struct Member {
     pub kind: MemberKind,
 }
 
-/// The intended role of a member. The leader brings the voters in line with it, one safe change at a time.
+/// The intended role of a member. The leader brings the voters in line with it, one safe change at
+/// a time.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -311,7 +330,8 @@ pub enum ProposeError {
     /// No command was applied, and none will be: proposing them again is safe.
     #[error("{0}; nothing was changed")]
     NotApplied(Rejection),
-    /// The commands may have been applied, or may be later: proposing them again may apply them twice.
+    /// The commands may have been applied, or may be later: proposing them again may apply them
+    /// twice.
     #[error("{0}; the change may have been made, or may still be")]
     OutcomeUnknown(Interruption),
 }

@@ -1,6 +1,8 @@
-//! Transactions of etcd's API: compares, then one of two branches, applied completely or not at all, at one revision.
+//! Transactions of etcd's API: compares, then one of two branches, applied completely or not at
+//! all, at one revision.
 //!
-//! Reads are answered at apply. Their responses go to the proposer, and are no part of the replicated outcome.
+//! Reads are answered at apply. Their responses go to the proposer, and are no part of the
+//! replicated outcome.
 //!
 //! Source: etcd's `TxnRequest` (rpc.proto) and its apply.
 
@@ -29,8 +31,8 @@ pub struct Txn {
 /// A condition on each key of a range.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Compare {
-    /// The keys. A range without entries is compared as one key whose version, revisions and lease are 0; a comparison of its
-    /// value fails.
+    /// The keys. A range without entries is compared as one key whose version, revisions and lease
+    /// are 0; a comparison of its value fails.
     pub keys: KeyRange,
     /// The relation of the entry to the operand.
     pub relation: Relation,
@@ -86,7 +88,8 @@ pub struct Put {
     pub key: Bytes,
     /// The value; `None` keeps the current one (`ignore_value`), and the key must exist.
     pub value: Option<Bytes>,
-    /// The lease, 0 for none; `None` keeps the current one (`ignore_lease`), and the key must exist.
+    /// The lease, 0 for none; `None` keeps the current one (`ignore_lease`), and the key must
+    /// exist.
     pub lease: Option<i64>,
     /// Whether the response holds the previous entry (`prev_kv`).
     pub want_previous: bool,
@@ -106,7 +109,8 @@ pub struct Delete {
 pub struct RangeRead {
     /// The keys.
     pub keys: KeyRange,
-    /// The revision to read at; `None` for the latest. Within a transaction that includes its own writes.
+    /// The revision to read at; `None` for the latest. Within a transaction that includes its own
+    /// writes.
     pub revision: Option<Revision>,
     /// The highest number of entries; 0 for all.
     pub limit: u64,
@@ -201,12 +205,14 @@ pub struct TxnResult {
     pub responses: Vec<OpResponse>,
 }
 
-/// The responses of a transaction's operations, in memory only. `None` for a retry that the retry window answers, when
-/// this member installed a snapshot in place of the log entry, and when the ranges have more keys than its memory allows.
+/// The responses of a transaction's operations, in memory only. `None` for a retry that the retry
+/// window answers, when this member installed a snapshot in place of the log entry, and when the
+/// ranges have more keys than its memory allows.
 #[derive(Clone, Debug, Default)]
 pub struct OpResponses(pub Option<Arc<Vec<OpResponse>>>);
 
-// Responses follow from the command and the state: outcomes are equal whether they are at hand or not.
+// Responses follow from the command and the state: outcomes are equal whether they are at hand or
+// not.
 impl PartialEq for OpResponses {
     fn eq(&self, _: &Self) -> bool {
         true

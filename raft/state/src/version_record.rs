@@ -1,4 +1,5 @@
-//! Version records: how the state keeps each version of a key on disk, ordered by revision as in etcd's backend.
+//! Version records: how the state keeps each version of a key on disk, ordered by revision as in
+//! etcd's backend.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use crate::Revision;
 use crate::payload::Payload;
 
-/// The storage key of a version: its revision, and its number among the changes of that revision (etcd's `main` and `sub`).
+/// The storage key of a version: its revision, and its number among the changes of that revision
+/// (etcd's `main` and `sub`).
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -24,7 +26,8 @@ impl RevisionKey {
     }
 }
 
-/// One version of a key, or its deletion, as stored under its [`RevisionKey`]. `B` is that of [`Payload`].
+/// One version of a key, or its deletion, as stored under its [`RevisionKey`]. `B` is that of
+/// [`Payload`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRecord<B = Bytes> {
     /// The key.

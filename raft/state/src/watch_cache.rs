@@ -1,7 +1,9 @@
-//! The watch cache: the latest snapshot for readers, and a ring of recent events for watchers, as in kube-apiserver.
+//! The watch cache: the latest snapshot for readers, and a ring of recent events for watchers, as
+//! in kube-apiserver.
 //!
-//! Each member has one. Apply publishes to it after each log entry. A watcher is a [`WatchCacheCursor`]: a position and a
-//! prefix, without a buffer of its own, woken when one of its keys changes. A cursor behind the ring reads stored versions.
+//! Each member has one. Apply publishes to it after each log entry. A watcher is a
+//! [`WatchCacheCursor`]: a position and a prefix, without a buffer of its own, woken when one of
+//! its keys changes. A cursor behind the ring reads stored versions.
 
 mod recent_events;
 mod subscriptions;
@@ -25,10 +27,11 @@ use crate::{Entry, Event, KeyRange, Keyring, Revision, RevisionKey, Snapshot};
 
 /// The number of changes read from disk at a time: a page takes about a millisecond.
 const HISTORY_PAGE: usize = 512;
-/// A batch reads no further page once it has read this many bytes from disk. Its events are its watcher's own copy, and the
-/// watcher may keep an old snapshot until it gets a batch.
+/// A batch reads no further page once it has read this many bytes from disk. Its events are its
+/// watcher's own copy, and the watcher may keep an old snapshot until it gets a batch.
 const HISTORY_BYTES_MAX: usize = 1 << 20;
-/// The controllers' prefix. Every write wakes its cursors, because the controllers keep a snapshot until their next batch.
+/// The controllers' prefix. Every write wakes its cursors, because the controllers keep a snapshot
+/// until their next batch.
 const ALL_OBJECTS: &[u8] = b"/registry/";
 /// The number of old values that a read loads at a time.
 const VERSIONS_PAGE: usize = 32;
@@ -37,7 +40,8 @@ const VERSIONS_PAGE: usize = 32;
 pub struct WatchCache {
     snapshot: RwLock<Snapshot>,
     ring: RwLock<RecentEvents>,
-    /// Locked while the ring and the snapshot change, so that a cursor never sleeps behind a revision that its caller has seen.
+    /// Locked while the ring and the snapshot change, so that a cursor never sleeps behind a
+    /// revision that its caller has seen.
     subscriptions: Mutex<Subscriptions>,
     progress_due: Notify,
     revision: watch::Sender<Revision>,
@@ -118,8 +122,8 @@ impl WatchCache {
         self.progress_due.notify_waiters();
     }
 
-    /// Drops the events that were in the ring at the last call already. An idle member calls it periodically to free memory;
-    /// watchers that need such events read stored versions.
+    /// Drops the events that were in the ring at the last call already. An idle member calls it
+    /// periodically to free memory; watchers that need such events read stored versions.
     pub fn drop_old(&self) {
         self.ring.write().unwrap_or_else(PoisonError::into_inner).drop_old();
     }
@@ -177,7 +181,8 @@ impl WatchCache {
         Ok(state)
     }
 
-    /// The events of a read's keys up to `latest`; `None` when the ring does not reach back to its revision.
+    /// The events of a read's keys up to `latest`; `None` when the ring does not reach back to its
+    /// revision.
     fn events_to_undo(&self, read: &PastRead, latest: Revision) -> Option<Vec<Event>> {
         let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
         let events = ring.after(b"", read.revision)?.take_while(|event| event.revision <= latest);
@@ -226,7 +231,8 @@ impl WatchCache {
         Ok(())
     }
 
-    /// A later version of each key of a read that has been deleted since, and of some that were updated, in key order.
+    /// A later version of each key of a read that has been deleted since, and of some that were
+    /// updated, in key order.
     async fn later_versions(
         &self,
         read: &PastRead,
@@ -266,7 +272,8 @@ impl WatchCache {
         Ok(found)
     }
 
-    /// One page of history as events, and the next change when it ends within a revision. Empty only when there are none.
+    /// One page of history as events, and the next change when it ends within a revision. Empty
+    /// only when there are none.
     async fn stored_events(
         &self,
         first: RevisionKey,
@@ -321,8 +328,9 @@ impl WatchCache {
         }
     }
 
-    /// The error for history above `requested` that was compacted while it was read. The compaction, or the installed
-    /// snapshot, may be published here a moment later; this waits for it, so that the error names the new floor.
+    /// The error for history above `requested` that was compacted while it was read. The
+    /// compaction, or the installed snapshot, may be published here a moment later; this waits for
+    /// it, so that the error names the new floor.
     async fn compacted(&self, requested: Revision) -> WatchError {
         let mut published = self.revision.subscribe();
         loop {

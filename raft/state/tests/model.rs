@@ -22,7 +22,8 @@ fn commands() -> impl Strategy<Value = Vec<(u8, u8, bool, u8)>> {
     prop::collection::vec((0..6_u8, 0..4_u8, any::<bool>(), any::<u8>()), 1..200)
 }
 
-/// Key, expectation and action of a drawn command; `At` expects a revision of the model's or a wrong one.
+/// Key, expectation and action of a drawn command; `At` expects a revision of the model's or a
+/// wrong one.
 fn command(
     model: &BTreeMap<Bytes, u64>,
     (key, expect, delete, seed): (u8, u8, bool, u8),

@@ -1,4 +1,5 @@
-//! Cursors against a list of all events. A waiting cursor is polled only after it was woken, so a lost wake-up loses events.
+//! Cursors against a list of all events. A waiting cursor is polled only after it was woken, so a
+//! lost wake-up loses events.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

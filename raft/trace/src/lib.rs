@@ -1,11 +1,13 @@
 //! Distributed tracing: spans of a request on all members that it passes.
 //!
-//! A traced request carries a [`SpanContext`]: within a task through [`within`], between members in their messages. Work
-//! under it becomes a [`Span`], which goes to the collector of the process when it ends. Contexts are those of W3C Trace
-//! Context, so that clients' traces continue here; spans are those of OpenTelemetry.
+//! A traced request carries a [`SpanContext`]: within a task through [`within`], between members in
+//! their messages. Work under it becomes a [`Span`], which goes to the collector of the process
+//! when it ends. Contexts are those of W3C Trace Context, so that clients' traces continue here;
+//! spans are those of OpenTelemetry.
 //!
 //! Invariants:
-//! - without a collector, and for requests that are not traced, nothing is allocated, timed or drawn at random;
+//! - without a collector, and for requests that are not traced, nothing is allocated, timed or
+//!   drawn at random;
 //! - a collector that cannot keep up loses spans, and delays no request.
 
 mod context;
@@ -19,7 +21,8 @@ use tokio::sync::mpsc;
 
 pub use context::SpanContext;
 
-/// The highest number of ended spans that wait for the collector: bounds the memory that a slow one costs.
+/// The highest number of ended spans that wait for the collector: bounds the memory that a slow one
+/// costs.
 const ENDED_MAX: usize = 8192;
 
 static COLLECTOR: OnceLock<mpsc::Sender<SpanData>> = OnceLock::new();
@@ -79,7 +82,8 @@ pub struct SpanData {
     pub failure: Option<String>,
 }
 
-/// Starts collecting: the receiver gets all spans that end afterwards. A process can have one collector; `None` for a second.
+/// Starts collecting: the receiver gets all spans that end afterwards. A process can have one
+/// collector; `None` for a second.
 pub fn collect() -> Option<mpsc::Receiver<SpanData>> {
     let (sender, receiver) = mpsc::channel(ENDED_MAX);
     COLLECTOR.set(sender).ok().map(|()| receiver)

@@ -13,17 +13,20 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use trireme_net::readiness::Probe;
 
-/// Between two readiness probes of a master while clients connect: a stopped one gets no more connections after this.
+/// Between two readiness probes of a master while clients connect: a stopped one gets no more
+/// connections after this.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The same for a ready master while nobody connects, for the metrics. Probes would be a sixth of what an idle master costs.
+/// The same for a ready master while nobody connects, for the metrics. Probes would be a sixth of
+/// what an idle master costs.
 const REST_INTERVAL: Duration = Duration::from_secs(2);
 
-/// A master that does not answer a probe within this is not ready. The first probe takes three round trips, and may lose a packet.
+/// A master that does not answer a probe within this is not ready. The first probe takes three
+/// round trips, and may lose a packet.
 pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(3);
 
-/// A master's connections are closed when it has failed its probes for this long while another master was ready. A master that stops
-/// drains its connections in less time.
+/// A master's connections are closed when it has failed its probes for this long while another
+/// master was ready. A master that stops drains its connections in less time.
 const UNREADY_LIMIT: Duration = Duration::from_secs(6);
 
 /// How long a client waits for a probe that is due, or for a lookup. Then it goes by the last one.
@@ -103,7 +106,8 @@ impl Backend {
         Ok((stream, reached))
     }
 
-    /// Waits until its name stands for other addresses. Nothing else would close the connections to the old one for minutes.
+    /// Waits until its name stands for other addresses. Nothing else would close the connections to
+    /// the old one for minutes.
     pub(crate) async fn moved_from(&self, old: SocketAddr) {
         let mut resolved = self.resolved.subscribe();
         while resolved.changed().await.is_ok() && resolved.borrow().contains(&old) {}
@@ -159,8 +163,8 @@ impl Drop for CountedConnection<'_> {
     }
 }
 
-/// Closes the connections of masters that stay unready, if their clients have another master to go to. A silent master cannot do that
-/// itself, and its watches would hang.
+/// Closes the connections of masters that stay unready, if their clients have another master to go
+/// to. A silent master cannot do that itself, and its watches would hang.
 pub(crate) fn close_unready(backends: &[Arc<Backend>]) {
     let is_any_ready = backends.iter().any(|backend| backend.ready.load(Ordering::Relaxed));
     for backend in backends {

@@ -1,14 +1,17 @@
-//! The client hello: the first bytes of a connection, which are sent to one master after another until one answers.
+//! The client hello: the first bytes of a connection, which are sent to one master after another
+//! until one answers.
 //!
-//! A paused master's kernel accepts connections all the same, and so does that of one without a processor to spare. Only an answer
-//! shows that a master serves. Before the first answer a TLS client has sent no request, so its bytes can go to another master.
+//! A paused master's kernel accepts connections all the same, and so does that of one without a
+//! processor to spare. Only an answer shows that a master serves. Before the first answer a TLS
+//! client has sent no request, so its bytes can go to another master.
 
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// A TLS client hello is shorter. A client that sends more without an answer stays with the master that it has.
+/// A TLS client hello is shorter. A client that sends more without an answer stays with the master
+/// that it has.
 const BYTES_MAX: usize = 64 << 10;
 
 /// What a master did with a client's first bytes.
@@ -40,7 +43,8 @@ impl ClientHello {
         matches!(client.read_buf(&mut self.bytes).await, Ok(1..))
     }
 
-    /// Sends a master all that the client has sent and sends, until the master answers or `limit` has passed.
+    /// Sends a master all that the client has sent and sends, until the master answers or `limit`
+    /// has passed.
     pub(super) async fn offer(
         &mut self,
         client: &mut TcpStream,

@@ -1,9 +1,10 @@
 //! The front door: a TCP load balancer, which gives the API of all masters one address.
 //!
-//! It does not end TLS: clients' certificates reach the masters, and it needs no key. A connection goes to the ready master with the
-//! fewest connections, and to the next when that one does not answer. A master that is no longer ready gets no new connections, and
-//! loses its old ones after some seconds. Any master tells which others there are, so masters may come and go.
-//! Host names are resolved for each connection, so masters may also move.
+//! It does not end TLS: clients' certificates reach the masters, and it needs no key. A connection
+//! goes to the ready master with the fewest connections, and to the next when that one does not
+//! answer. A master that is no longer ready gets no new connections, and loses its old ones after
+//! some seconds. Any master tells which others there are, so masters may come and go. Host names
+//! are resolved for each connection, so masters may also move.
 
 mod backend;
 mod client_hello;
@@ -40,8 +41,9 @@ use self::client_hello::{ClientHello, Reply};
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// A master that does not accept a connection within this is passed over in the first round.
 const CONNECT_LIMIT: Duration = Duration::from_millis(500);
-/// How long each master has to answer a client's first bytes, beyond its round trip, in each round over all masters: all may be
-/// short of processors. Then the connection is closed, and the client has to try again.
+/// How long each master has to answer a client's first bytes, beyond its round trip, in each round
+/// over all masters: all may be short of processors. Then the connection is closed, and the client
+/// has to try again.
 const REPLY_LIMITS: [Duration; 3] =
     [Duration::from_millis(400), Duration::from_secs(1), Duration::from_secs(3)];
 
@@ -95,7 +97,8 @@ impl FrontDoor {
         Probe::over(Route::direct(backend.address.clone(), Some(self.tls.clone())))
     }
 
-    /// Keeps the list of masters current: any ready master has it. Also moves clients away from unready masters.
+    /// Keeps the list of masters current: any ready master has it. Also moves clients away from
+    /// unready masters.
     async fn discover(self: Arc<Self>) {
         let mut tick = tokio::time::interval(DISCOVERY_INTERVAL);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -138,7 +141,8 @@ pub fn serve(
             tokio::select! {
                 accepted = listener.accept() => match accepted {
                     Ok((client, _)) => drop(tokio::spawn(forward(client, door.clone()))),
-                    // Out of file descriptors, most likely. Connections that end make room; until then this loop must not spin.
+                    // Out of file descriptors, most likely. Connections that end make room; until
+                    // then this loop must not spin.
                     Err(error) => {
                         tracing::warn!(%error, "cannot accept");
                         tokio::time::sleep(PROBE_INTERVAL).await;

@@ -1,4 +1,5 @@
-//! The relay: passes bytes between a client and its master until the master has nothing more to say.
+//! The relay: passes bytes between a client and its master until the master has nothing more to
+//! say.
 
 use std::io;
 
@@ -10,9 +11,10 @@ const BUFFER_BYTES: usize = 8 << 10;
 
 /// Relays until both ends have closed, or the client is gone.
 ///
-/// A master that stops closes a connection while its client may be sending. Then nothing can be written to the master, but its last
-/// answers, with the end of TLS, are still to be read. `tokio::io::copy_bidirectional` gives up at the first error, and the client
-/// would find its connection cut off.
+/// A master that stops closes a connection while its client may be sending. Then nothing can be
+/// written to the master, but its last answers, with the end of TLS, are still to be read.
+/// `tokio::io::copy_bidirectional` gives up at the first error, and the client would find its
+/// connection cut off.
 pub(super) async fn run(client: &mut TcpStream, master: &mut TcpStream) {
     let (mut from_client, mut to_client) = client.split();
     let (mut from_master, mut to_master) = master.split();
@@ -58,7 +60,8 @@ mod tests {
     async fn a_client_gets_the_last_answer_of_a_master_that_has_closed() {
         let (mut client, mut client_side) = connection().await;
         let (mut master_side, mut master) = connection().await;
-        // The master answers, and closes while there is something from the client that it has not read.
+        // The master answers, and closes while there is something from the client that it has not
+        // read.
         master_side.write_all(b"request").await.unwrap();
         master.readable().await.unwrap();
         master.write_all(b"the last answer").await.unwrap();

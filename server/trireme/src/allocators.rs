@@ -1,5 +1,5 @@
-//! The two allocators: jemalloc for Rust, the C library's for RocksDB. Both are set to give back what is free.
-//! With the feature `one-allocator`, jemalloc is the C library's too.
+//! The two allocators: jemalloc for Rust, the C library's for RocksDB. Both are set to give back
+//! what is free. With the feature `one-allocator`, jemalloc is the C library's too.
 
 use tikv_jemallocator::Jemalloc;
 
@@ -7,8 +7,9 @@ use tikv_jemallocator::Jemalloc;
 static ALLOCATOR: Jemalloc = Jemalloc;
 
 /// The options of jemalloc, which reads them before `main`: free memory goes back to the
-/// system after two seconds, by a thread of jemalloc's. Three sizes would have slabs of one page, and bookkeeping of 3 % for them.
-/// Each arena keeps free space of its own, so there are four on any host: as many as the processors that writes can use.
+/// system after two seconds, by a thread of jemalloc's. Three sizes would have slabs of one page,
+/// and bookkeeping of 3 % for them. Each arena keeps free space of its own, so there are four on
+/// any host: as many as the processors that writes can use.
 #[expect(unsafe_code, reason = "the name under which jemalloc looks for its options")]
 #[cfg_attr(feature = "one-allocator", unsafe(export_name = "malloc_conf"))]
 #[cfg_attr(not(feature = "one-allocator"), unsafe(export_name = "_rjem_malloc_conf"))]
@@ -31,16 +32,17 @@ pub fn purge() {
     };
 }
 
-/// Turns transparent huge pages off for this process and its children. With them, each arena takes megabytes however little it
-/// holds. jemalloc's own option covers only half of that memory.
+/// Turns transparent huge pages off for this process and its children. With them, each arena takes
+/// megabytes however little it holds. jemalloc's own option covers only half of that memory.
 pub fn disable_huge_pages() {
     // An emulator may lack this call.
     let _ = nix::sys::prctl::set_thp_disable(true);
 }
 
-/// Makes glibc give back the blocks of a flushed memtable. Left to itself, it raises its thresholds at the first flush, and each
-/// thread keeps the most that it ever had. It gets one arena, because free space in one is of no use to the threads of another,
-/// and few threads are inside RocksDB at a time. To be called before there are threads.
+/// Makes glibc give back the blocks of a flushed memtable. Left to itself, it raises its thresholds
+/// at the first flush, and each thread keeps the most that it ever had. It gets one arena, because
+/// free space in one is of no use to the threads of another, and few threads are inside RocksDB at
+/// a time. To be called before there are threads.
 #[cfg(all(target_env = "gnu", not(feature = "one-allocator")))]
 #[expect(unsafe_code, reason = "glibc has no other way to say it, but the environment")]
 pub fn configure_glibc() {

@@ -17,7 +17,8 @@ pub struct Args {
     /// API address of a master. Repeatable. Other masters are discovered.
     #[arg(long = "backend", value_name = "HOST:PORT", required = true)]
     backends: Vec<Address>,
-    /// Replaces --backend, for a configuration that must also start 0.4.0, whose --backend takes no host names.
+    /// Replaces --backend, for a configuration that must also start 0.4.0, whose --backend takes no
+    /// host names.
     #[arg(long, value_name = "HOST:PORT", env = "TRIREME_BACKEND_NAMES", value_delimiter = ',')]
     backend_names: Vec<Address>,
     /// The cluster's CA certificate.

@@ -1,4 +1,5 @@
-//! The parts of the help that clap does not derive: groups of commands, where to begin, and examples.
+//! The parts of the help that clap does not derive: groups of commands, where to begin, and
+//! examples.
 
 use clap::{Arg, Command};
 

@@ -1,7 +1,7 @@
 //! The fields of text logs, with a fast path for plain strings.
 //!
-//! A request's span is formatted whether or not anything is logged in it. The default formatter grows its buffer several times for
-//! that, which takes a twentieth of a get.
+//! A request's span is formatted whether or not anything is logged in it. The default formatter
+//! grows its buffer several times for that, which takes a twentieth of a get.
 
 use std::fmt;
 

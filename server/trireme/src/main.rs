@@ -1,7 +1,7 @@
 //! The binary `trireme`: the command line over the crates of `server/`.
 //!
-//! Every command's future comes boxed from the crate that has the command. So this crate, which is compiled again after any change,
-//! has next to no code of its own.
+//! Every command's future comes boxed from the crate that has the command. So this crate, which is
+//! compiled again after any change, has next to no code of its own.
 
 mod allocators;
 mod cli;
@@ -46,8 +46,8 @@ fn main() -> ExitCode {
     })
 }
 
-/// Ends the process without C's exit handlers. They destroy RocksDB's static objects, and a thread that is still opening or closing
-/// a database would then abort the process.
+/// Ends the process without C's exit handlers. They destroy RocksDB's static objects, and a thread
+/// that is still opening or closing a database would then abort the process.
 #[expect(unsafe_code, reason = "the standard library has no `_exit`")]
 fn exit(status: u8) -> ! {
     let _ = std::io::stdout().flush();

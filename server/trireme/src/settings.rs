@@ -1,8 +1,10 @@
-//! Settings from a file, the environment and flags, with one precedence: flags over environment over file over defaults.
+//! Settings from a file, the environment and flags, with one precedence: flags over environment
+//! over file over defaults.
 //!
-//! The keys of a file are the long names of the command's flags, so there is one list of settings, and the help describes
-//! all three. What a file says is put before the parser as flags; [`merge`] looks at every value of every source, so
-//! that all errors are told at once. The agent also takes a KubeletConfiguration, which counts less than the file.
+//! The keys of a file are the long names of the command's flags, so there is one list of settings,
+//! and the help describes all three. What a file says is put before the parser as flags; [`merge`]
+//! looks at every value of every source, so that all errors are told at once. The agent also takes
+//! a KubeletConfiguration, which counts less than the file.
 
 use std::collections::BTreeMap;
 use std::error::Error as _;
@@ -78,8 +80,8 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
     }
 }
 
-/// Position and name of the command, when it is one that reads a file: the first word that is neither a flag nor the
-/// value of one.
+/// Position and name of the command, when it is one that reads a file: the first word that is
+/// neither a flag nor the value of one.
 fn command_of(root: &Command, line: &[OsString]) -> Option<(usize, String)> {
     let mut words = line.iter().enumerate().skip(1).map(|(at, word)| (at, word.to_string_lossy()));
     while let Some((at, word)) = words.next() {
@@ -266,7 +268,8 @@ fn try_value(arg: &Arg, value: &str) -> Result<(), String> {
             other => Err(format!("\"{other}\" is neither true nor false")),
         };
     }
-    // Not a clone: that would name the settings that it requires or conflicts with, and this command has none of them.
+    // Not a clone: that would name the settings that it requires or conflicts with, and this
+    // command has none of them.
     let alone = Arg::new("value").long("value").value_parser(arg.get_value_parser().clone());
     let parsed = Command::new("setting")
         .no_binary_name(true)
@@ -336,7 +339,8 @@ pub async fn run(args: Args, root: Command) -> Result<()> {
     Ok(())
 }
 
-/// The settings in force, as YAML. What a person typed a secret into is not among them: keys lie in files.
+/// The settings in force, as YAML. What a person typed a secret into is not among them: keys lie in
+/// files.
 fn show(root: Command, line: Vec<OsString>, name: &str) -> Result<String> {
     let merged = merge(&root, line.clone())?;
     let command = root.find_subcommand(name).context("no such command")?.clone();

@@ -2,8 +2,9 @@
 
 use std::ffi::{c_char, c_int};
 
-/// Restricts look-ups of names to the sources that are built into glibc. Others in `/etc/nsswitch.conf` are shared libraries of
-/// the machine, which crash a binary that has another version of glibc in it. To be called before there are threads.
+/// Restricts look-ups of names to the sources that are built into glibc. Others in
+/// `/etc/nsswitch.conf` are shared libraries of the machine, which crash a binary that has another
+/// version of glibc in it. To be called before there are threads.
 #[expect(unsafe_code, reason = "glibc has no other way to say it")]
 pub fn use_builtin_name_services() {
     unsafe extern "C" {

@@ -29,7 +29,8 @@ pub struct Args {
 /// Runs the benchmark and prints its table.
 ///
 /// # Errors
-/// When a restart does not serve, a write is lost or applied twice, or with `--check` when a target is missed.
+/// When a restart does not serve, a write is lost or applied twice, or with `--check` when a target
+/// is missed.
 pub async fn run(args: Args) -> Result<()> {
     let cluster = Cluster::up(3, 0)?;
     let writes = WriteLog::default();

@@ -18,7 +18,8 @@ pub struct Args {
     /// Writers on each surviving master.
     #[arg(long, default_value_t = 8)]
     writers: usize,
-    /// Fail unless the targets hold (500 ms to the next write, 1 s to the next bound pod, no write failed, lost or duplicated).
+    /// Fail unless the targets hold (500 ms to the next write, 1 s to the next bound pod, no write
+    /// failed, lost or duplicated).
     #[arg(long)]
     check: bool,
 }
@@ -75,7 +76,8 @@ pub async fn run(args: Args) -> Result<()> {
     Ok(())
 }
 
-/// One round: load on two followers, the leader is killed, the load goes on, the leader is started again.
+/// One round: load on two followers, the leader is killed, the load goes on, the leader is started
+/// again.
 async fn kill_leader(
     cluster: &Cluster,
     log: &WriteLog,
@@ -101,7 +103,8 @@ async fn kill_leader(
     let begun = Instant::now();
     let pods =
         tokio::spawn(bind_pods(cluster.client(survivors[0]).await?, number, stopped.clone()));
-    // The load must run before the kill: otherwise the first write would include the time to connect.
+    // The load must run before the kill: otherwise the first write would include the time to
+    // connect.
     wait_for(Duration::from_secs(120), || log.next_acknowledged(begun, &survivors).is_some())
         .await?;
     tokio::time::sleep(Duration::from_millis(200 + 37 * (number as u64 % 10))).await;

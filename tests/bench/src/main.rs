@@ -25,17 +25,22 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Benchmark {
-    /// SIGKILL leaders under load: time to the next acknowledged write, failed, lost and duplicated writes.
+    /// SIGKILL leaders under load: time to the next acknowledged write, failed, lost and duplicated
+    /// writes.
     Failover(failover::Args),
-    /// SIGKILL all masters at once under load: no acknowledged write is lost, every restart serves soon.
+    /// SIGKILL all masters at once under load: no acknowledged write is lost, every restart serves
+    /// soon.
     Crash(crash::Args),
-    /// Roll a Deployment while leaders are killed: surge and unavailability are within bounds at every revision.
+    /// Roll a Deployment while leaders are killed: surge and unavailability are within bounds at
+    /// every revision.
     Rolling(rolling::Args),
     /// Creates, gets, lists, memory and time to bound, compared with kube-apiserver on etcd.
     Api(api::Args),
-    /// The instructions of each stage of a create, counted by callgrind and held to the recorded ones.
+    /// The instructions of each stage of a create, counted by callgrind and held to the recorded
+    /// ones.
     Instructions(api::instructions::Args),
-    /// The history of objects: a write with and without it, bytes for each version, reads of a large one.
+    /// The history of objects: a write with and without it, bytes for each version, reads of a
+    /// large one.
     History(api::history::Args),
     /// Does nothing: a release needs no linker script.
     #[command(hide = true)]
@@ -49,13 +54,15 @@ enum Benchmark {
     Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
     Scale(scale::Args),
-    /// The store through etcd's API: puts, gets, watches, leases, a mixed load; compared with another build.
+    /// The store through etcd's API: puts, gets, watches, leases, a mixed load; compared with
+    /// another build.
     Store(store::Args),
 }
 
 fn main() -> anyhow::Result<()> {
-    // A thousand clients overflow the threads' own queues. At tokio's interval, those in the shared one would wait ten times as long as
-    // the others, and their time would be taken for the server's.
+    // A thousand clients overflow the threads' own queues. At tokio's interval, those in the shared
+    // one would wait ten times as long as the others, and their time would be taken for the
+    // server's.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .global_queue_interval(4)
         .enable_all()

@@ -1,6 +1,8 @@
-//! A stock control plane on loopback: kube-apiserver on three etcd members, a controller manager and a scheduler.
+//! A stock control plane on loopback: kube-apiserver on three etcd members, a controller manager
+//! and a scheduler.
 //!
-//! `TRIREME_PEERS` names the directory with their binaries. Without them the comparison is skipped, and the output says so.
+//! `TRIREME_PEERS` names the directory with their binaries. Without them the comparison is skipped,
+//! and the output says so.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

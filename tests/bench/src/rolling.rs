@@ -1,7 +1,9 @@
-//! `./x bench rolling`: a Deployment of many pods rolls to a new version while leaders are killed, again and again.
+//! `./x bench rolling`: a Deployment of many pods rolls to a new version while leaders are killed,
+//! again and again.
 //!
-//! A watch through one master after another sees every revision of every pod, and checks the bounds at each: at most desired +
-//! surge pods that are not terminating, at least desired − unavailable available ones.
+//! A watch through one master after another sees every revision of every pod, and checks the bounds
+//! at each: at most desired + surge pods that are not terminating, at least desired − unavailable
+//! available ones.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -42,7 +44,8 @@ struct Pods {
 }
 
 impl Pods {
-    /// The pods when the roll begins. The bounds hold for the whole list, not while it is being read.
+    /// The pods when the roll begins. The bounds hold for the whole list, not while it is being
+    /// read.
     fn begin(items: &Value) -> Self {
         let mut pods = Self::default();
         for item in items.as_array().into_iter().flatten() {
@@ -214,7 +217,8 @@ async fn roll_with_kills(cluster: &Cluster, args: &Args) -> Result<usize> {
     Ok(kills)
 }
 
-/// Watches the pods from `revision` on, through any master that serves, and resumes where a broken watch ended.
+/// Watches the pods from `revision` on, through any master that serves, and resumes where a broken
+/// watch ended.
 async fn follow(
     addresses: [std::net::SocketAddr; 3],
     credentials: tests_e2e::client::Credentials,

@@ -1,4 +1,5 @@
-//! For `./x release`: the load whose profile guides the compiler. Code that it leaves out is made small, and not fast.
+//! For `./x release`: the load whose profile guides the compiler. Code that it leaves out is made
+//! small, and not fast.
 
 use anyhow::Result;
 use clap::Parser;
@@ -39,7 +40,8 @@ pub async fn train() -> Result<()> {
     load(&[client], &[], WORKERS, EDITED_OBJECTS, edit).await.map(drop)
 }
 
-/// The life of an object under kubectl, Helm and client-go: applies, patches, protobuf, selectors, and its deletion.
+/// The life of an object under kubectl, Helm and client-go: applies, patches, protobuf, selectors,
+/// and its deletion.
 async fn edit(client: Client, number: usize) -> Result<()> {
     let (name, protobuf) = (format!("app-{number}"), client.clone().accepting(PROTOBUF));
     let (path, labels) = (format!("{DEPLOYMENTS}/{name}"), json!({"app": name}));

@@ -99,7 +99,8 @@ fn field(stat: &str, number: usize) -> u64 {
     fields.nth(number - 3).and_then(|field| field.parse().ok()).unwrap_or(0)
 }
 
-/// Processor time of the threads of some processes, by the threads' names without what numbers and members they end in.
+/// Processor time of the threads of some processes, by the threads' names without what numbers and
+/// members they end in.
 ///
 /// # Errors
 /// When one of the processes is gone.

@@ -1,4 +1,5 @@
-//! A log of writes and their answers, which is compared with the objects that the cluster holds in the end.
+//! A log of writes and their answers, which is compared with the objects that the cluster holds in
+//! the end.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -39,8 +40,8 @@ pub struct Write {
     pub master: usize,
 }
 
-/// All writes, in the order of their answers. It is searched from the end, and no further than necessary: writers wait
-/// meanwhile, and that would count as latency of the cluster.
+/// All writes, in the order of their answers. It is searched from the end, and no further than
+/// necessary: writers wait meanwhile, and that would count as latency of the cluster.
 #[derive(Clone, Default)]
 pub struct WriteLog(Arc<Mutex<Vec<Write>>>);
 
@@ -56,8 +57,9 @@ pub struct Comparison {
 }
 
 impl WriteLog {
-    /// Runs one writer, which creates ConfigMaps one after another until `stop` is true. Each has its request id as a
-    /// label and a generated name, so that a write that is applied twice creates two objects.
+    /// Runs one writer, which creates ConfigMaps one after another until `stop` is true. Each has
+    /// its request id as a label and a generated name, so that a write that is applied twice
+    /// creates two objects.
     pub async fn write(
         self,
         client: Client,
@@ -117,7 +119,8 @@ impl WriteLog {
         })
     }
 
-    /// The time from `moment` to the first acknowledgement of a write that was sent after it to one of `masters`.
+    /// The time from `moment` to the first acknowledgement of a write that was sent after it to one
+    /// of `masters`.
     pub fn next_acknowledged(&self, moment: Instant, masters: &[usize]) -> Option<Duration> {
         let writes = self.0.lock().expect("no panic while held");
         writes

@@ -109,7 +109,8 @@ impl Browser {
         self.errors.push(error.to_string());
     }
 
-    /// Errors of the page so far: exceptions, failed requests, violations of its content security policy.
+    /// Errors of the page so far: exceptions, failed requests, violations of its content security
+    /// policy.
     pub fn errors(&self) -> &[String] {
         &self.errors
     }

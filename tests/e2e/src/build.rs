@@ -22,20 +22,22 @@ impl Build {
         Self { binary: binary(), variables: Vec::new() }
     }
 
-    /// The same binary at the previous feature level: with one such member, a cluster writes no newer formats.
+    /// The same binary at the previous feature level: with one such member, a cluster writes no
+    /// newer formats.
     pub fn at_previous_level() -> Self {
         Self::current().lowered()
     }
 
-    /// The previous build, which `TRIREME_PREVIOUS` names; without it, [`Build::at_previous_level`].
+    /// The previous build, which `TRIREME_PREVIOUS` names; without it,
+    /// [`Build::at_previous_level`].
     pub fn previous() -> Self {
         let current = Self::at_previous_level();
         let binary = std::env::var_os("TRIREME_PREVIOUS").map_or(current.binary, PathBuf::from);
         Self { binary, variables: current.variables }
     }
 
-    /// The earlier releases, each at its own feature level: the binaries in the list `TRIREME_RELEASES`, and `TRIREME_PREVIOUS`.
-    /// An empty result is reported as a skip.
+    /// The earlier releases, each at its own feature level: the binaries in the list
+    /// `TRIREME_RELEASES`, and `TRIREME_PREVIOUS`. An empty result is reported as a skip.
     ///
     /// # Panics
     /// When one is missing, or is the binary under test.

@@ -145,7 +145,8 @@ impl<F: Future + Send + 'static> Executor<F> for ConnectionTasks {
     }
 }
 
-/// A request entered hyper's queue while the connection ended. hyper would fail it only when the client is dropped.
+/// A request entered hyper's queue while the connection ended. hyper would fail it only when the
+/// client is dropped.
 #[derive(Debug)]
 pub struct NeverSent;
 
@@ -393,7 +394,8 @@ impl Watch {
         }
     }
 
-    /// Discards the events of the next frame and returns their number; `None` at the end. For clients that only count.
+    /// Discards the events of the next frame and returns their number; `None` at the end. For
+    /// clients that only count.
     ///
     /// # Errors
     /// When the connection breaks.

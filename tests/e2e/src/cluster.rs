@@ -1,4 +1,5 @@
-//! A cluster of processes in a temporary folder, on ports of its own; they are killed when it is dropped.
+//! A cluster of processes in a temporary folder, on ports of its own; they are killed when it is
+//! dropped.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -32,7 +33,8 @@ struct Start<'a> {
     variables: &'a [(&'a str, &'a str)],
 }
 
-/// The binary under test: `TRIREME_BIN`, or the release build. Under plain `cargo test`, the first call brings that up to date.
+/// The binary under test: `TRIREME_BIN`, or the release build. Under plain `cargo test`, the first
+/// call brings that up to date.
 pub fn binary() -> PathBuf {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     if let Ok(path) = std::env::var("TRIREME_BIN") {
@@ -51,7 +53,8 @@ pub fn binary() -> PathBuf {
 }
 
 fn build_release(cargo: &mut Command) -> PathBuf {
-    // Cargo sets these for a test. Build scripts that watch them would run again, and all crates above would be compiled.
+    // Cargo sets these for a test. Build scripts that watch them would run again, and all crates
+    // above would be compiled.
     for (name, _) in std::env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"]
             .iter()
@@ -99,7 +102,8 @@ impl Cluster {
         Self::with(masters, &[&format!("--nodes={nodes}")], Start::default(), |_, _| Ok(()))
     }
 
-    /// As [`Cluster::up`], with settings in the environment of its processes, whenever they are started.
+    /// As [`Cluster::up`], with settings in the environment of its processes, whenever they are
+    /// started.
     ///
     /// # Errors
     /// As [`Cluster::up`].
@@ -336,7 +340,8 @@ impl Cluster {
         self.local_by(&binary(), &variables, args)
     }
 
-    /// As [`Cluster::local`], by another binary, which is also what it starts, and with other settings in the environment.
+    /// As [`Cluster::local`], by another binary, which is also what it starts, and with other
+    /// settings in the environment.
     ///
     /// # Errors
     /// As [`Cluster::local`].

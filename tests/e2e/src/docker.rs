@@ -1,4 +1,5 @@
-//! A docker engine: the machine's own, or one that the test starts where docker is installed and no engine runs.
+//! A docker engine: the machine's own, or one that the test starts where docker is installed and no
+//! engine runs.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -12,8 +12,8 @@ fn go(module: &Path) -> Command {
     command
 }
 
-/// Compiles a package of a module into `program`. False, and a skip, where Go is missing or too old, or cannot download the
-/// dependencies.
+/// Compiles a package of a module into `program`. False, and a skip, where Go is missing or too
+/// old, or cannot download the dependencies.
 ///
 /// # Panics
 /// When the package does not compile.

@@ -1,9 +1,10 @@
 //! Golden scripts: the commands in `tests/golden/*.txt` with their expected output.
 //!
-//! A line `$ command` runs in a shell, with its further lines behind `> `; the lines up to the next command are its expected
-//! output, both streams together, and `[1]` at the end is its exit code when that is not 0. `~ command` is retried until it
-//! prints that. In expected output, `…` stands for anything within a line, and a line of `…` alone for any
-//! number of lines. Blank lines and lines that begin with `# ` are ignored.
+//! A line `$ command` runs in a shell, with its further lines behind `> `; the lines up to the next
+//! command are its expected output, both streams together, and `[1]` at the end is its exit code
+//! when that is not 0. `~ command` is retried until it prints that. In expected output, `…` stands
+//! for anything within a line, and a line of `…` alone for any number of lines. Blank lines and
+//! lines that begin with `# ` are ignored.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

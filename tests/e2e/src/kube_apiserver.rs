@@ -24,7 +24,8 @@ pub struct KubeApiserver {
 }
 
 impl KubeApiserver {
-    /// Starts it on a store that speaks plain HTTP, and waits until it is ready. `flags` come last, so they override the others.
+    /// Starts it on a store that speaks plain HTTP, and waits until it is ready. `flags` come last,
+    /// so they override the others.
     ///
     /// # Errors
     /// When it exits or does not become ready.

@@ -94,8 +94,8 @@ pub fn blocks(page: &str) -> Vec<Block> {
     blocks
 }
 
-/// Text in backticks outside the blocks of a page, with the number of the line where it begins. It may span lines, but not
-/// paragraphs.
+/// Text in backticks outside the blocks of a page, with the number of the line where it begins. It
+/// may span lines, but not paragraphs.
 ///
 /// # Panics
 /// When there is no such page.

@@ -11,9 +11,9 @@ const COUNT: u16 = 40;
 
 /// The ports of one cluster, reserved until this is dropped.
 ///
-/// It is not enough to find them free: the cluster listens only later, and another test may look in between. So a socket in
-/// the abstract namespace (unix(7)) claims the base port. That namespace has the scope of the ports, leaves no file behind,
-/// and is released when the process ends.
+/// It is not enough to find them free: the cluster listens only later, and another test may look in
+/// between. So a socket in the abstract namespace (unix(7)) claims the base port. That namespace
+/// has the scope of the ports, leaves no file behind, and is released when the process ends.
 #[derive(Debug)]
 pub struct Ports {
     base: u16,
@@ -26,7 +26,8 @@ impl Ports {
     pub fn claim() -> Self {
         let mut random = rand::rng();
         loop {
-            // Below the ephemeral range, so that outgoing connections of other tests do not take them meanwhile.
+            // Below the ephemeral range, so that outgoing connections of other tests do not take
+            // them meanwhile.
             if let Some(ports) = Self::claim_from(random.random_range(250..800) * COUNT) {
                 return ports;
             }

@@ -1,4 +1,5 @@
-//! A limit on single allocations. libFuzzer's `-malloc_limit_mb` needs a sanitizer, which a stable compiler lacks.
+//! A limit on single allocations. libFuzzer's `-malloc_limit_mb` needs a sanitizer, which a stable
+//! compiler lacks.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 

@@ -1,4 +1,5 @@
-//! The Kubernetes API over a store with a few objects. Nothing in it depends on time or chance, so an input fails again.
+//! The Kubernetes API over a store with a few objects. Nothing in it depends on time or chance, so
+//! an input fails again.
 
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
@@ -89,7 +90,8 @@ pub(crate) fn admin() -> Identity {
     Identity::new("admin", vec!["system:masters".to_owned()])
 }
 
-/// Sends a request, and reads the beginning of the answer. `None` when it is refused; it must not be the server's fault.
+/// Sends a request, and reads the beginning of the answer. `None` when it is refused; it must not
+/// be the server's fault.
 pub(crate) fn send(request: Request<Body>) -> Option<()> {
     let router = ROUTER.clone();
     let (code, first) = runtime::run(async {

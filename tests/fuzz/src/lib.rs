@@ -1,4 +1,5 @@
-//! Fuzz targets for what reads users' input. `./x fuzz` runs one under libFuzzer; the test suite runs all on seeded mutations.
+//! Fuzz targets for what reads users' input. `./x fuzz` runs one under libFuzzer; the test suite
+//! runs all on seeded mutations.
 
 mod api;
 mod manifests;

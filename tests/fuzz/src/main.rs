@@ -1,4 +1,5 @@
-//! libFuzzer's entry. It runs in a folder that is named after the target, and adds the seeds to `corpus` there.
+//! libFuzzer's entry. It runs in a folder that is named after the target, and adds the seeds to
+//! `corpus` there.
 #![no_main]
 
 mod allocator;

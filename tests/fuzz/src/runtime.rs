@@ -5,7 +5,8 @@ use std::time::Duration;
 /// Above every timeout of a request.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// `None` when the work waits for something that never comes. Tasks that it has spawned end with it.
+/// `None` when the work waits for something that never comes. Tasks that it has spawned end with
+/// it.
 pub(crate) fn run<T>(work: impl Future<Output = T>) -> Option<T> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();

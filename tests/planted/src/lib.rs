@@ -1,8 +1,9 @@
 //! Bugs planted on purpose: they show that the simulator and the black-box test find bugs.
 //!
-//! A site in the code is one line: `if planted!(NoEpochFence) { … }`. Without the feature `active` the condition is the
-//! constant `false` and the line compiles to nothing. With it, `TRIREME_PLANTED_BUG` names the one bug that is active in
-//! a process, and [`plant`] sets that of a thread (the simulator runs one world a thread).
+//! A site in the code is one line: `if planted!(NoEpochFence) { … }`. Without the feature `active`
+//! the condition is the constant `false` and the line compiles to nothing. With it,
+//! `TRIREME_PLANTED_BUG` names the one bug that is active in a process, and [`plant`] sets that of
+//! a thread (the simulator runs one world a thread).
 
 mod list;
 
@@ -16,7 +17,8 @@ macro_rules! planted {
     };
 }
 
-/// Panics at work on a marked object, whose name ends with `panic-in-<site>`: `planted_panic!("view", name)`.
+/// Panics at work on a marked object, whose name ends with `panic-in-<site>`:
+/// `planted_panic!("view", name)`.
 #[macro_export]
 macro_rules! planted_panic {
     ($site:literal, $name:expr) => {

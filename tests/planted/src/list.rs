@@ -9,7 +9,8 @@ pub struct Finders {
     pub real: bool,
     /// The simulator, in real worlds with this script.
     pub script: Option<&'static str>,
-    /// The simulator, in model worlds that run this workload alone, with the managers and nodes that it needs.
+    /// The simulator, in model worlds that run this workload alone, with the managers and nodes
+    /// that it needs.
     pub managers: Option<&'static str>,
     /// The black-box test, `jepsen`.
     pub jepsen: bool,

@@ -1,5 +1,6 @@
-//! `getrandom` for this binary: the same bytes in every process. Libraries draw keys of hash maps from it, and the
-//! order in which tokio wakes tasks: with the system's random bytes, two runs of a seed would differ.
+//! `getrandom` for this binary: the same bytes in every process. Libraries draw keys of hash maps
+//! from it, and the order in which tokio wakes tasks: with the system's random bytes, two runs of a
+//! seed would differ.
 #![allow(
     unsafe_code,
     reason = "the symbol of the C library is taken over, and its buffer is filled"

@@ -1,4 +1,5 @@
-//! The simulator's command line: `sim SEED` replays one world, `sim --seeds N --from SEED` runs many.
+//! The simulator's command line: `sim SEED` replays one world, `sim --seeds N --from SEED` runs
+//! many.
 
 mod getrandom;
 
@@ -63,7 +64,8 @@ struct Arguments {
     /// Steps shown of a failing world.
     #[arg(long, default_value_t = 60)]
     steps: usize,
-    /// Prints what members log, filtered as by RUST_LOG: manager=debug; committed=debug shows every write.
+    /// Prints what members log, filtered as by RUST_LOG: manager=debug; committed=debug shows every
+    /// write.
     #[arg(long)]
     log: Option<String>,
     /// Shows a failing world without shrinking it.

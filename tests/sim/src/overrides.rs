@@ -1,4 +1,5 @@
-//! Overrides of a seed's plan: faults that are left out, other clients, a shorter run. They make a failing world smaller.
+//! Overrides of a seed's plan: faults that are left out, other clients, a shorter run. They make a
+//! failing world smaller.
 
 use crate::common::fault::ScheduledFault;
 use crate::workloads;

@@ -8,8 +8,8 @@ use crate::common::rng::Rng;
 use crate::common::trace::Trace;
 use crate::workloads;
 
-/// After the faults have ended, the cluster must have recovered within this time: elections, snapshot installs and the
-/// back-off of controllers fit into it one after the other.
+/// After the faults have ended, the cluster must have recovered within this time: elections,
+/// snapshot installs and the back-off of controllers fit into it one after the other.
 const RECOVERY_US: u64 = 30_000_000;
 /// After the recovery, watchers must have received everything within this time.
 const CATCH_UP_US: u64 = 200_000;

@@ -35,13 +35,14 @@ fn a_seed_gives_the_same_model_world_in_every_run() {
 
 #[test]
 fn seeds_that_once_failed_have_no_findings() {
-    // 5306, 7556: a round counted in an older term of the same leader confirmed a read in a newer one.
-    // 1000780: a reader of old revisions was told the floor from before a concurrent compaction.
-    // 1042838: duplicated messages multiplied between a leader that sent on ahead and a follower that lacked entries.
-    // 2065040: a machine was removed before the entry that added it as a member was committed.
-    // 1798692344938: nodes kept calling a removed member after the faults, so a rollout took too long.
-    // 2000000012901: proportional scaling moved a pod between ReplicaSets, beyond maxSurge.
-    // 2000000041792: the checker expected proportional scaling to spare available pods.
+    // 5306, 7556: a round counted in an older term of the same leader confirmed a read in a newer
+    // one. 1000780: a reader of old revisions was told the floor from before a concurrent
+    // compaction. 1042838: duplicated messages multiplied between a leader that sent on ahead and a
+    // follower that lacked entries. 2065040: a machine was removed before the entry that added it
+    // as a member was committed. 1798692344938: nodes kept calling a removed member after the
+    // faults, so a rollout took too long. 2000000012901: proportional scaling moved a pod between
+    // ReplicaSets, beyond maxSurge. 2000000041792: the checker expected proportional scaling to
+    // spare available pods.
     for seed in [
         5306,
         7556,

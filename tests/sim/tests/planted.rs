@@ -1,4 +1,5 @@
-//! The simulator finds the bugs that are planted for it: a sample, or all with `TRIREME_TEST_LONG`, as in `./x nightly`.
+//! The simulator finds the bugs that are planted for it: a sample, or all with `TRIREME_TEST_LONG`,
+//! as in `./x nightly`.
 #![cfg(feature = "planted-bugs")]
 #![allow(clippy::print_stdout, reason = "how many seeds each took is the point of the run")]
 

@@ -1,7 +1,9 @@
-//! The one way to skip a test, or a part of one, on a machine that lacks a program, a variable or a privilege.
+//! The one way to skip a test, or a part of one, on a machine that lacks a program, a variable or a
+//! privilege.
 //!
-//! Rust's harness counts a test that returns early as passed, and hides what it printed. So a skip is also a line in the file
-//! that `TRIREME_TEST_RESULTS` names, from which `./x test` reports it (`tests/suite/results.py`).
+//! Rust's harness counts a test that returns early as passed, and hides what it printed. So a skip
+//! is also a line in the file that `TRIREME_TEST_RESULTS` names, from which `./x test` reports it
+//! (`tests/suite/results.py`).
 
 use std::fmt::Display;
 use std::fs::OpenOptions;
@@ -10,7 +12,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Reports that the running test leaves something out, and why. The caller then returns, or goes on without that part.
+/// Reports that the running test leaves something out, and why. The caller then returns, or goes on
+/// without that part.
 ///
 /// # Panics
 /// When the skip cannot be recorded: it must not pass unseen.
@@ -62,9 +65,11 @@ fn test_name() -> String {
     }
 }
 
-/// Runs the calling test again in network and mount namespaces of its own, which have a loopback and no way out.
+/// Runs the calling test again in network and mount namespaces of its own, which have a loopback
+/// and no way out.
 ///
-/// True in there, where the test goes on. False outside, where it has passed, or is skipped for want of root.
+/// True in there, where the test goes on. False outside, where it has passed, or is skipped for
+/// want of root.
 ///
 /// # Panics
 /// When the test fails in there.

@@ -1,4 +1,5 @@
-//! The store as a follower serves it: other clients write at the same time, and its state may lag behind the leader's.
+//! The store as a follower serves it: other clients write at the same time, and its state may lag
+//! behind the leader's.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,7 +20,8 @@ pub struct FollowerStore {
     store: Arc<Solo>,
     /// So many writes are each preceded by another client's write of the same key.
     pub competing_writes: AtomicUsize,
-    /// Linearizable reads so far: each costs a real follower a question to the leader and its quorum.
+    /// Linearizable reads so far: each costs a real follower a question to the leader and its
+    /// quorum.
     pub linearizable_reads: AtomicUsize,
     /// Whether linearizable reads fail, as without a quorum.
     pub is_cut_off: AtomicBool,

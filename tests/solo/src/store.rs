@@ -76,7 +76,8 @@ impl History for Versions {
     }
 }
 
-/// A store without replication: the state machine and the watch watch_cache, and every promise of [`Store`] but durability.
+/// A store without replication: the state machine and the watch watch_cache, and every promise of
+/// [`Store`] but durability.
 pub struct Solo {
     state: Mutex<(State, u64)>,
     versions: Arc<Versions>,
@@ -124,7 +125,8 @@ impl Solo {
         &self.watch_cache
     }
 
-    /// Applies commands as if they came in a Raft snapshot: their events are stored, but not published.
+    /// Applies commands as if they came in a Raft snapshot: their events are stored, but not
+    /// published.
     pub fn install(&self, commands: Vec<Command>) {
         self.apply(commands, true);
     }

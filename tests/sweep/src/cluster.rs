@@ -1,4 +1,5 @@
-//! The cluster of a case: the API and the manager over a store of one process, in one thread and in virtual time.
+//! The cluster of a case: the API and the manager over a store of one process, in one thread and in
+//! virtual time.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,7 +28,8 @@ pub(crate) const JSON: &str = "application/json";
 
 /// The processor time of an answer. The sample among the tests must pass on any machine.
 const ANSWER_LIMIT: Duration = Duration::from_secs(if cfg!(debug_assertions) { 15 } else { 1 });
-/// What a request of a controller takes, so that one which never comes to rest cannot stop the clock.
+/// What a request of a controller takes, so that one which never comes to rest cannot stop the
+/// clock.
 const CALL_TIME: Duration = Duration::from_millis(5);
 /// Twenty such requests, one after the other.
 const STEP_TIME: Duration = Duration::from_millis(100);
@@ -97,7 +99,8 @@ impl Runtime for VirtualTime {
     }
 }
 
-/// Signs with nothing, and accepts every signature: so forged tokens reach the code that reads their claims.
+/// Signs with nothing, and accepts every signature: so forged tokens reach the code that reads
+/// their claims.
 struct OpenTokens([PublicKey; 1]);
 
 impl TokenKeys for OpenTokens {
@@ -239,7 +242,8 @@ impl Cluster {
         }
     }
 
-    /// Sends a request as an administrator, and reads its answer: of a stream, what comes within a moment.
+    /// Sends a request as an administrator, and reads its answer: of a stream, what comes within a
+    /// moment.
     pub(crate) fn send(
         &mut self,
         method: &str,
@@ -283,7 +287,8 @@ impl Cluster {
         if answer.code != 500 || PANICS.with_borrow(|panics| !panics.is_empty()) {
             return;
         }
-        // This cluster reaches no node, and for that kube-apiserver gives a 500 too. The Status may be in protobuf.
+        // This cluster reaches no node, and for that kube-apiserver gives a 500 too. The Status may
+        // be in protobuf.
         if String::from_utf8_lossy(&answer.body).contains("error dialing backend") {
             return;
         }

@@ -7,10 +7,12 @@ use crate::seeds::{Seed, Verb};
 use crate::{Report, Sample, values};
 
 pub(crate) fn run(seed: &Seed, sample: &Sample, report: &mut Report) {
-    // A refused request changes nothing, so its cluster serves the next case: one without the object, and one with it.
+    // A refused request changes nothing, so its cluster serves the next case: one without the
+    // object, and one with it.
     let mut clusters: [Option<Cluster>; 2] = [None, None];
     for place in &seed.places {
-        // A text in a struct that the seed lacks is rarely valid, and so seldom gets beyond validation.
+        // A text in a struct that the seed lacks is rarely valid, and so seldom gets beyond
+        // validation.
         let stride = if place.ty == Type::String && !place.has_parent { 8 } else { 1 };
         for value in values::of(&place.ty).into_iter().step_by(stride) {
             let shown = value.to_string();
@@ -38,7 +40,8 @@ pub(crate) fn run(seed: &Seed, sample: &Sample, report: &mut Report) {
     }
 }
 
-/// What happens to a stored object: the cluster works on it, clients read it in every form, and it is deleted.
+/// What happens to a stored object: the cluster works on it, clients read it in every form, and it
+/// is deleted.
 pub(crate) fn live_on(seed: &Seed, cluster: &mut Cluster) {
     cluster.settle();
     for accept in

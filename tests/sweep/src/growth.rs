@@ -13,7 +13,8 @@ use crate::{Report, Sample};
 /// Items of the larger input, unless they are too large for an object.
 const ITEMS: usize = 20_000;
 const BYTES_MAX: usize = 700_000;
-/// What the larger input may cost, as a multiple of the smaller. Quadratic work is at 100; caches and trees bring linear work to 25.
+/// What the larger input may cost, as a multiple of the smaller. Quadratic work is at 100; caches
+/// and trees bring linear work to 25.
 const RATIO_MAX: u32 = 40;
 /// Below this the ratio is noise, and the cost harms nobody.
 const NEGLIGIBLE: Duration = Duration::from_millis(if cfg!(debug_assertions) { 1000 } else { 150 });
@@ -100,7 +101,8 @@ pub(crate) fn grown(
     place.with(body, if is_map { Value::Object(entries()) } else { (0..count).map(item).collect() })
 }
 
-/// The processor time of a request, and of what follows from it; whether it was accepted; other findings.
+/// The processor time of a request, and of what follows from it; whether it was accepted; other
+/// findings.
 fn cost(
     seed: &Seed,
     verb: Verb,

@@ -1,11 +1,14 @@
-//! The sweep: wrong and extreme values in every field, parameter and header of the API, and long lists in every field that is one.
+//! The sweep: wrong and extreme values in every field, parameter and header of the API, and long
+//! lists in every field that is one.
 //!
-//! What the API accepts is left to the controllers, the scheduler and a node's planners. A finding is a panic, a 500 that
-//! kube-apiserver does not give too, an answer that takes more than a second, or a cost that grows faster than its input.
-//! Overflows panic in all crates that this reaches (`Cargo.toml`). Times are the thread's processor time, so other programs on the
-//! machine change little.
+//! What the API accepts is left to the controllers, the scheduler and a node's planners. A finding
+//! is a panic, a 500 that kube-apiserver does not give too, an answer that takes more than a
+//! second, or a cost that grows faster than its input. Overflows panic in all crates that this
+//! reaches (`Cargo.toml`). Times are the thread's processor time, so other programs on the machine
+//! change little.
 //!
-//! The [`memory`] search uses the same seeds on real masters. [`unrelated`] measures one event among many objects.
+//! The [`memory`] search uses the same seeds on real masters. [`unrelated`] measures one event
+//! among many objects.
 
 mod cluster;
 mod fields;

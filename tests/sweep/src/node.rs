@@ -9,7 +9,8 @@ use server_pod_planner::spec::{containers, env};
 use server_pod_planner::sync::{self, Action, Instance, Observed, Sandbox, State, report};
 use server_rule_planner::{Dataplane, LocalNode, Resource};
 
-/// Rounds of planning for a pod: enough for volumes, the sandbox, some init containers and the rest.
+/// Rounds of planning for a pod: enough for volumes, the sandbox, some init containers and the
+/// rest.
 const ROUNDS: usize = 6;
 
 /// Starts a pod, and returns the status that the node would report.

@@ -123,7 +123,8 @@ pub(crate) fn run(seed: &Seed, sample: &Sample, report: &mut Report) {
                 Change::Suffix(more) => url = format!("{path}/{more}?{query}"),
                 Change::Body(other) => body = other,
             }
-            // An emptied collection would make the cases after it trivial. Its options are read as for any other.
+            // An emptied collection would make the cases after it trivial. Its options are read as
+            // for any other.
             if method == "DELETE" && !matches!(change, Change::Body(_)) && !url.contains("dryRun") {
                 url = format!("{url}{}dryRun=All", if url.contains('?') { '&' } else { '?' });
             }

@@ -20,7 +20,8 @@ pub(crate) struct Seed {
     pub(crate) definition: Value,
     pub(crate) collection: String,
     object: Value,
-    /// The method and the path of a body that is sent to the stored object. Without them the body is the object.
+    /// The method and the path of a body that is sent to the stored object. Without them the body
+    /// is the object.
     pub(crate) call: Option<(String, String)>,
     pub(crate) body: Value,
     /// The fields of the body that no earlier seed covers.
@@ -44,7 +45,8 @@ fn lines(file: &str) -> impl Iterator<Item = Value> {
     file.lines().map(|line| api_json::from_slice(line.as_bytes()).expect("a line of JSON"))
 }
 
-/// What every cluster of the sweep has: namespaces, accounts, classes, a node, and a Deployment with a running pod.
+/// What every cluster of the sweep has: namespaces, accounts, classes, a node, and a Deployment
+/// with a running pod.
 pub(crate) fn fixtures() -> impl Iterator<Item = Value> {
     lines(include_str!("../fixtures.jsonl"))
 }
@@ -100,7 +102,8 @@ pub(crate) fn all() -> Vec<Seed> {
             text(&line, "method")
         );
         let mut places = places::of(schema_of(&body), &body);
-        // A field is tried once where the seed lacks its parent, and again in each seed that has the field itself.
+        // A field is tried once where the seed lacks its parent, and again in each seed that has
+        // the field itself.
         places.retain(|place| {
             let is_new = covered.insert((route.clone(), place.pattern(), place.has_parent));
             is_new || (!place.get(&body).is_null() && place.steps.len() > 2)
@@ -145,7 +148,8 @@ impl Seed {
         format!("{}/{}", self.collection, text(&self.object["metadata"], "name"))
     }
 
-    /// The verbs by which a field of the body can be sent: first the one that sets it, then those that change it.
+    /// The verbs by which a field of the body can be sent: first the one that sets it, then those
+    /// that change it.
     pub(crate) fn verbs(&self, place: &Place) -> &'static [Verb] {
         use Verb::{Apply, Call, Create, JsonPatch, Merge, Strategic, Update};
         match () {

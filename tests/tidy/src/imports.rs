@@ -85,7 +85,8 @@ impl ImportGraph {
         named.filter(|origin| *origin != path).collect()
     }
 
-    /// The module that defines what a path names; none for a module itself, and for what is not of this crate.
+    /// The module that defines what a path names; none for a module itself, and for what is not of
+    /// this crate.
     fn origin(&self, names: Names, reexports: usize) -> Option<&Names> {
         let mut depth = 0;
         while depth < names.len() && self.modules.contains_key(&names[..=depth]) {
@@ -221,7 +222,8 @@ impl Reader {
         }
     }
 
-    /// Where an import of this crate begins; other crates' are left out by what they begin with, once all modules are known.
+    /// Where an import of this crate begins; other crates' are left out by what they begin with,
+    /// once all modules are known.
     fn resolve(&self, names: Names) -> Option<Names> {
         let ups = names.iter().take_while(|name| *name == "super").count();
         match names.first()?.as_str() {

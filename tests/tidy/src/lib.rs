@@ -1,5 +1,5 @@
-//! The tree's own rules as ordinary tests: what each crate may use, how large files may grow, that docs name things
-//! which exist.
+//! The tree's own rules as ordinary tests: what each crate may use, how large files may grow, that
+//! docs name things which exist.
 
 mod imports;
 mod string_access;

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use proc_macro2::{Delimiter, Group, TokenStream, TokenTree};
 
-/// Methods of `Value` and `Map` that take a field's name. Other maps have them too, so only the API's field names count.
+/// Methods of `Value` and `Map` that take a field's name. Other maps have them too, so only the
+/// API's field names count.
 const METHODS: &[&str] = &["get", "get_mut", "remove", "insert", "entry", "contains_key"];
 /// Functions of `api_kinds::path` whose second argument is a field's name.
 const FUNCTIONS: &[&str] = &[
@@ -22,7 +23,8 @@ const FUNCTIONS: &[&str] = &[
 /// Words after which a bracket opens an array, and no index.
 const KEYWORDS: &[&str] = &["in", "return", "mut", "else", "match", "if", "let", "for", "break"];
 
-/// The accesses by string in a file, outside of its tests, as they are written. `fields` are the names that the API has.
+/// The accesses by string in a file, outside of its tests, as they are written. `fields` are the
+/// names that the API has.
 ///
 /// # Panics
 /// When the text is no Rust.

@@ -23,7 +23,8 @@ fn item<'a>(section: &'a str, label: &str) -> Option<&'a str> {
     section.split("\n- ").find_map(|item| item.strip_prefix(&format!("**{label}:**")))
 }
 
-/// Whether a file exists and, after `::`, defines that function. A checker of `./x chaos` must also be in its registry.
+/// Whether a file exists and, after `::`, defines that function. A checker of `./x chaos` must also
+/// be in its registry.
 fn exists(check: &str) -> bool {
     let (path, function) = check.split_once("::").unwrap_or((check, ""));
     let Ok(source) = fs::read_to_string(root().join(path)) else { return false };

@@ -8,9 +8,11 @@ use serde_json::Value;
 const SOLE_OWNERS: &[(&str, &[&str])] = &[
     ("rocksdb", &["raft-log"]),
     ("openraft", &["raft-node"]),
-    // The rows of the history are encoded in the pure crate, so that the simulator runs the same code.
+    // The rows of the history are encoded in the pure crate, so that the simulator runs the same
+    // code.
     ("bincode", &["raft-log", "raft-state"]),
-    // What has routes. A node serves an API of its own, and the API's dialer passes axum's bodies on.
+    // What has routes. A node serves an API of its own, and the API's dialer passes axum's bodies
+    // on.
     (
         "axum",
         &[
@@ -27,7 +29,8 @@ const SOLE_OWNERS: &[(&str, &[&str])] = &[
             "trireme-upgrade",
         ],
     ),
-    // What makes keys or certificates: the CA, the signer of requests, the front proxy, joining masters and nodes, pods, and people.
+    // What makes keys or certificates: the CA, the signer of requests, the front proxy, joining
+    // masters and nodes, pods, and people.
     (
         "rcgen",
         &[

@@ -128,7 +128,8 @@ fn has_doctests(source: &str) -> bool {
         .any(|language| ["", "rust", "no_run", "compile_fail", "should_panic"].contains(&language))
 }
 
-/// Manifests turn off empty test programs, and cargo does not look for the modules of an integration program.
+/// Manifests turn off empty test programs, and cargo does not look for the modules of an
+/// integration program.
 #[test]
 fn every_rust_test_is_in_a_program() {
     let files = tracked_files()

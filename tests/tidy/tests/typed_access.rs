@@ -1,4 +1,5 @@
-//! Fields of built-in kinds are read and written through the views of `api/types`, where the compiler checks them.
+//! Fields of built-in kinds are read and written through the views of `api/types`, where the
+//! compiler checks them.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,15 +1,18 @@
-//! Derives `api/types/tables/definitions.txt`: field names and facts of every built-in type, without descriptions.
+//! Derives `api/types/tables/definitions.txt`: field names and facts of every built-in type,
+//! without descriptions.
 //!
-//! One line a type (`T name [atomic] [any|quantity|intorstring|time|microtime]`); under it one line for each of its
-//! group-version-kinds (`g group version kind`), one for each union (`u discriminator field=Value…`), one for each field
-//! (`f name type facts…`). `-` stands for nothing.
+//! One line a type (`T name [atomic] [any|quantity|intorstring|time|microtime]`); under it one line
+//! for each of its group-version-kinds (`g group version kind`), one for each union
+//! (`u discriminator field=Value…`), one for each field (`f name type facts…`). `-` stands for
+//! nothing.
 //!
-//! Types: `s`tring, `b`oolean, `i`nt64, `w` (int32), `n`umber, `y` (bytes), `t`ime, `*` anything, `[…]` list, `{…}` map,
-//! `@name` another type; `a/` and `m/` abbreviate the prefixes of the API's and the machinery's packages.
+//! Types: `s`tring, `b`oolean, `i`nt64, `w` (int32), `n`umber, `y` (bytes), `t`ime, `*` anything,
+//! `[…]` list, `{…}` map, `@name` another type; `a/` and `m/` abbreviate the prefixes of the API's
+//! and the machinery's packages.
 //!
-//! Facts: `!` required, `set`, `map=keys`, `atomic`, `granular`, `key=merge key`, `merge`, `retain`, `replace`, `value`
-//! (the Go struct holds it in place, not behind a pointer), `default=JSON`. The last two are not in the source: see
-//! [`held_in_place`] and [`key_default`].
+//! Facts: `!` required, `set`, `map=keys`, `atomic`, `granular`, `key=merge key`, `merge`,
+//! `retain`, `replace`, `value` (the Go struct holds it in place, not behind a pointer),
+//! `default=JSON`. The last two are not in the source: see [`held_in_place`] and [`key_default`].
 
 use std::fmt::Write;
 use std::fs;
@@ -133,9 +136,10 @@ fn scalar(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Whether Go holds a struct in place, so that an empty object has it. Matters to the ownership of fields: no manager
-/// owns such a field itself by filling it. Not in the source; these are the fields with `default: {}` in the documents that a
-/// kube-apiserver 1.37.2 serves under `/openapi/v3`.
+/// Whether Go holds a struct in place, so that an empty object has it. Matters to the ownership of
+/// fields: no manager owns such a field itself by filling it. Not in the source; these are the
+/// fields with `default: {}` in the documents that a kube-apiserver 1.37.2 serves under
+/// `/openapi/v3`.
 fn held_in_place(owner: &str, field: &str) -> bool {
     match field {
         "metadata"
@@ -186,7 +190,8 @@ fn held_in_place(owner: &str, field: &str) -> bool {
     }
 }
 
-/// Defaults of fields that list items are keyed by: an item without the field is keyed by the default. Lost in the source.
+/// Defaults of fields that list items are keyed by: an item without the field is keyed by the
+/// default. Lost in the source.
 fn key_default(owner: &str, field: &str) -> Option<&'static str> {
     (field == "protocol" && matches!(owner, "ContainerPort" | "ServicePort")).then_some("\"TCP\"")
 }

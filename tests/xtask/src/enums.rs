@@ -1,7 +1,8 @@
-//! Derives `api/types/tables/enums.txt`: the string types that Kubernetes' Go source marks as enums, and the fields that hold them.
+//! Derives `api/types/tables/enums.txt`: the string types that Kubernetes' Go source marks as
+//! enums, and the fields that hold them.
 //!
-//! One line an enum (`E name value|value…`; a value may be empty or have spaces), under it one line for each field (`f type field`). Names are
-//! abbreviated as in `definitions.txt`.
+//! One line an enum (`E name value|value…`; a value may be empty or have spaces), under it one line
+//! for each field (`f type field`). Names are abbreviated as in `definitions.txt`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -17,11 +18,13 @@ struct Declarations {
     marked: BTreeSet<String>,
     /// The type and the expression of each constant.
     constants: BTreeMap<String, (String, String)>,
-    /// Struct, JSON name, and the type of the field or of its items. An embedded struct has no JSON name.
+    /// Struct, JSON name, and the type of the field or of its items. An embedded struct has no JSON
+    /// name.
     fields: Vec<(String, String, String)>,
 }
 
-/// Writes the table from a directory that holds `api@<version>` and `apimachinery@<version>`, as the Go module cache does.
+/// Writes the table from a directory that holds `api@<version>` and `apimachinery@<version>`, as
+/// the Go module cache does.
 pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     let mut declarations = Declarations::default();
     for (package, directory) in api_packages(modules, version)? {
@@ -75,7 +78,8 @@ impl Declarations {
                         .unwrap_or_default();
                     self.fields.push((owner.clone(), name.to_owned(), qualified(package, held)));
                 }
-                // `Name Type = "value"`, `Name = Type("value")`, or another constant in the place of the value.
+                // `Name Type = "value"`, `Name = Type("value")`, or another constant in the place
+                // of the value.
                 ([constant, of, "=", ..] | [constant, "=", of, ..], None) => {
                     let of = qualified(package, of.split('(').next().unwrap_or_default());
                     let other =
@@ -109,7 +113,8 @@ impl Declarations {
     }
 }
 
-/// The full name of a type as a package writes it. Packages import the machinery and the core group only.
+/// The full name of a type as a package writes it. Packages import the machinery and the core group
+/// only.
 fn qualified(package: &str, name: &str) -> String {
     match name.split_once('.') {
         Some(("metav1", name)) => format!("m/apis.meta.v1.{name}"),

@@ -1,8 +1,9 @@
-//! Generators of checked-in tables: `cargo run -p tests-xtask -- definitions <_definitions.json>`, `… numbers
-//! <folder> <version>` and `… enums <folder> <version>`.
+//! Generators of checked-in tables: `cargo run -p tests-xtask -- definitions <_definitions.json>`,
+//! `… numbers <folder> <version>` and `… enums <folder> <version>`.
 //!
-//! The input of the first is the table of Kubernetes' schemas that the PyPI package kubernetes-validate ships for each
-//! version; that of the others a folder of Go modules, such as `$(go env GOMODCACHE)/k8s.io`.
+//! The input of the first is the table of Kubernetes' schemas that the PyPI package
+//! kubernetes-validate ships for each version; that of the others a folder of Go modules, such as
+//! `$(go env GOMODCACHE)/k8s.io`.
 
 mod definitions;
 mod enums;

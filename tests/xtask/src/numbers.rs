@@ -1,12 +1,14 @@
 //! Derives `api/schema/src/protobuf/table.txt`: the protobuf field numbers of every built-in type.
 //!
-//! The sources are the Go structs of k8s.io/api and k8s.io/apimachinery: only their tags give a field's number, its JSON
-//! name, and whether an empty value is shown in JSON. The `generated.proto` files beside them lack the last two.
+//! The sources are the Go structs of k8s.io/api and k8s.io/apimachinery: only their tags give a
+//! field's number, its JSON name, and whether an empty value is shown in JSON. The
+//! `generated.proto` files beside them lack the last two.
 //!
-//! One line a message (`T name`), under it one line a field: `number name flags…`. Flags: `*` behind a pointer, so that an
-//! empty value differs from none; `!` shown in JSON although it is empty; `items` a list wrapped in a message of its own.
-//! A name `~message` is a field of the wire only: what it holds are fields of the message around it in JSON.
-//! Names are abbreviated as in `api/types/tables/definitions.txt`.
+//! One line a message (`T name`), under it one line a field: `number name flags…`. Flags: `*`
+//! behind a pointer, so that an empty value differs from none; `!` shown in JSON although it is
+//! empty; `items` a list wrapped in a message of its own. A name `~message` is a field of the wire
+//! only: what it holds are fields of the message around it in JSON. Names are abbreviated as in
+//! `api/types/tables/definitions.txt`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -28,7 +30,8 @@ struct Field {
     shown_empty: bool,
 }
 
-/// Writes the table from a folder that holds `api@<version>` and the other modules, as the Go module cache does.
+/// Writes the table from a folder that holds `api@<version>` and the other modules, as the Go
+/// module cache does.
 pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     let mut messages = Messages::new();
     let mut wrapped = Vec::new();
@@ -73,7 +76,8 @@ pub(crate) fn write(modules: &Path, version: &str) -> Result<()> {
     fs::write(&output, table).with_context(|| format!("writing {}", output.display()))
 }
 
-/// The messages of the types that `api/types/tables/definitions.txt` has, and those inlined in them.
+/// The messages of the types that `api/types/tables/definitions.txt` has, and those inlined in
+/// them.
 fn wanted(messages: &Messages) -> Result<BTreeSet<String>> {
     let definitions =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../../api/types/tables/definitions.txt");
@@ -90,7 +94,8 @@ fn wanted(messages: &Messages) -> Result<BTreeSet<String>> {
     Ok(wanted)
 }
 
-/// Reads the structs of a Go package. `wrapped` collects the named list types, which protobuf wraps in messages.
+/// Reads the structs of a Go package. `wrapped` collects the named list types, which protobuf wraps
+/// in messages.
 fn read_package(
     folder: &Path,
     package: &str,
@@ -104,7 +109,8 @@ fn read_package(
                 let mut words = rest.split(' ');
                 let name = words.next().unwrap_or_default();
                 match words.next() {
-                    // Unions and raw JSON have no field names in JSON: the transcoder knows them itself.
+                    // Unions and raw JSON have no field names in JSON: the transcoder knows them
+                    // itself.
                     Some("struct") if name == "JSON" || name.starts_with("JSONSchemaPropsOr") => {}
                     Some("struct") => open = Some(format!("{package}.{name}")),
                     Some("[]string") => wrapped.push(name.to_owned()),

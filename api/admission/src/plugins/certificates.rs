@@ -1,5 +1,6 @@
-//! CertificateApproval, CertificateSigning, ClusterTrustBundleAttest: a user who acts for a signer needs a permission for that
-//! signer. CertificateSubjectRestriction: no request makes an administrator.
+//! CertificateApproval, CertificateSigning, ClusterTrustBundleAttest: a user who acts for a signer
+//! needs a permission for that signer. CertificateSubjectRestriction: no request makes an
+//! administrator.
 
 use api_json::Value;
 use api_kinds::certificates::signer;

@@ -1,4 +1,5 @@
-//! DefaultStorageClass and DefaultIngressClass: a new claim or Ingress that names no class gets the default one.
+//! DefaultStorageClass and DefaultIngressClass: a new claim or Ingress that names no class gets the
+//! default one.
 
 use std::cmp::Reverse;
 

@@ -1,4 +1,5 @@
-//! DenyServiceExternalIPs: no Service gains an external IP, with which it could intercept traffic to any address.
+//! DenyServiceExternalIPs: no Service gains an external IP, with which it could intercept traffic
+//! to any address.
 
 use api_types::View;
 use api_types::core::Service;

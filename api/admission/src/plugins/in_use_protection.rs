@@ -1,5 +1,5 @@
-//! StorageObjectInUseProtection and PodGroupProtection: a finalizer on new objects, which a controller removes from a deleted
-//! object once nothing uses it.
+//! StorageObjectInUseProtection and PodGroupProtection: a finalizer on new objects, which a
+//! controller removes from a deleted object once nothing uses it.
 
 use api_types::meta::PartialObjectMetadata;
 

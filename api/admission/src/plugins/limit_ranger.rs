@@ -1,4 +1,5 @@
-//! LimitRanger: the defaults and bounds that the LimitRanges of a namespace set for pods, containers and claims.
+//! LimitRanger: the defaults and bounds that the LimitRanges of a namespace set for pods,
+//! containers and claims.
 
 use api_json::Value;
 use api_kinds::core::limit_range::LIMIT_RANGE;
@@ -45,7 +46,8 @@ fn mutate(review: &mut Review<'_>, object: &mut Value) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Refuses a pod for which each amount of the ranges, set or checked in each container, would be too much work.
+/// Refuses a pod for which each amount of the ranges, set or checked in each container, would be
+/// too much work.
 fn check_size(ranges: impl Iterator<Item = LimitRange>, pod: &Pod) -> Result<(), Refusal> {
     /// A hundred containers under a thousand amounts; a real pod has some tens.
     const PRODUCT_MAX: usize = 100_000;

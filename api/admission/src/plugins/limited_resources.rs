@@ -1,4 +1,5 @@
-//! The `limitedResources` of ResourceQuota: what may be used only in a namespace with a quota for it. `api/rest` charges quotas.
+//! The `limitedResources` of ResourceQuota: what may be used only in a namespace with a quota for
+//! it. `api/rest` charges quotas.
 
 use api_json::Value;
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;

@@ -1,5 +1,6 @@
-//! NamespaceLifecycle: refuses new objects in namespaces that do not exist or are being deleted, and protects system namespaces.
-//! NamespaceExists: refuses every write in a namespace that does not exist.
+//! NamespaceLifecycle: refuses new objects in namespaces that do not exist or are being deleted,
+//! and protects system namespaces. NamespaceExists: refuses every write in a namespace that does
+//! not exist.
 
 use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;

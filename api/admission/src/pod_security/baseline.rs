@@ -42,7 +42,8 @@ fn allows(standard: Standard, list: &[(&str, u32)], value: &str) -> bool {
     list.iter().any(|(allowed, minor)| *allowed == value && standard.since(*minor))
 }
 
-/// The annotations under these prefixes that name neither an allowed profile nor one of the node, as `key="value"`.
+/// The annotations under these prefixes that name neither an allowed profile nor one of the node,
+/// as `key="value"`.
 fn profile_annotations(pod: &Pod, prefixes: &[&str], allowed: &[&str]) -> Vec<String> {
     let mut found: Vec<String> = (pod.metadata().annotations().iter())
         .filter(|(key, profile)| {

@@ -112,7 +112,8 @@ impl fmt::Display for Offenders<'_> {
     }
 }
 
-/// The pod's security context as the defaults of its containers. The fields that both have bear the same names.
+/// The pod's security context as the defaults of its containers. The fields that both have bear the
+/// same names.
 fn inherited_context(pod: &Pod) -> &SecurityContext {
     SecurityContext::of(pod.spec().security_context().json())
 }

@@ -125,7 +125,8 @@ impl Policy {
         [self.enforce, self.audit, self.warn]
     }
 
-    /// The modes that a namespace's labels restrict: `enforce=baseline:latest, warn=restricted:v1.31`.
+    /// The modes that a namespace's labels restrict:
+    /// `enforce=baseline:latest, warn=restricted:v1.31`.
     pub(crate) fn labelled(&self, namespace: &Namespace) -> String {
         let has_label = |key: String| namespace.metadata().labels().contains_key(&key);
         let modes = MODES.into_iter().zip(self.standards()).filter(|(mode, standard)| {

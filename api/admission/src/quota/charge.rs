@@ -1,4 +1,5 @@
-//! The charge of a write: what it adds to the usage of a quota. What it frees, the controller takes off later.
+//! The charge of a write: what it adds to the usage of a quota. What it frees, the controller takes
+//! off later.
 
 use api_json::Value;
 use api_kinds::Kind;
@@ -89,7 +90,8 @@ impl Demand {
         }
     }
 
-    /// Whether a quota limits anything that the object may use. A quota binds by `status.hard`, which its controller sets.
+    /// Whether a quota limits anything that the object may use. A quota binds by `status.hard`,
+    /// which its controller sets.
     pub fn is_bound_by(&self, quota: &ResourceQuota) -> bool {
         quota.status().hard().keys().any(|name| counts(self.new.kind, name))
             && self.new.subject.is_under(quota)
@@ -130,7 +132,8 @@ impl Demand {
         Ok(requested)
     }
 
-    /// The most that the usage of a resource may be after the write; `None` when it is never refused.
+    /// The most that the usage of a resource may be after the write; `None` when it is never
+    /// refused.
     pub fn limit(&self, account: &Account, resource: &str) -> Option<Quantity> {
         account.hard.get(resource).filter(|_| !self.is_status)
     }

@@ -6,7 +6,8 @@ use api_types::View;
 use api_types::core::{Pod, PodPhase, ResourceRequirements};
 use api_types::quantity::Quantity;
 
-/// The list of a container and the resource that a name in a quota stands for. A bare name stands for requests.
+/// The list of a container and the resource that a name in a quota stands for. A bare name stands
+/// for requests.
 fn split(name: &str) -> (&str, &str) {
     name.split_once('.')
         .filter(|(list, _)| matches!(*list, "requests" | "limits"))
@@ -25,10 +26,12 @@ pub(super) fn counts(name: &str) -> bool {
     }
 }
 
-/// When a deleted pod stops counting although its node has not confirmed the end, so that a lost node blocks no replacement.
+/// When a deleted pod stops counting although its node has not confirmed the end, so that a lost
+/// node blocks no replacement.
 pub fn abandoned_at_us(pod: &Value) -> Option<i64> {
     let metadata = Pod::of(pod).metadata();
-    // Its removal follows at once, and waits for no node. It counts until then, so that the quota stays exact.
+    // Its removal follows at once, and waits for no node. It counts until then, so that the quota
+    // stays exact.
     if metadata.deletion_grace_period_seconds() == Some(0) && metadata.finalizers().is_empty() {
         return None;
     }
@@ -56,8 +59,8 @@ pub(super) fn of(pod: &Pod, now_us: i64) -> Resources {
     usage
 }
 
-/// Under a quota on processor or memory every container must state its amount. These are the names of those that do not, by
-/// list and resource.
+/// Under a quota on processor or memory every container must state its amount. These are the names
+/// of those that do not, by list and resource.
 #[derive(Debug, Default)]
 pub(super) struct Unspecified(Vec<((&'static str, &'static str), String)>);
 

@@ -42,7 +42,8 @@ pub fn counts(kind: &Kind, resource: &str) -> bool {
     }
 }
 
-/// Whether the objects of a kind differ in their usage. Those of other kinds are only counted, and need not be read.
+/// Whether the objects of a kind differ in their usage. Those of other kinds are only counted, and
+/// need not be read.
 pub fn depends_on_content(kind: &Kind) -> bool {
     matches!(kind.builtin_name(), "Pod" | "Service" | "PersistentVolumeClaim" | "ResourceClaim")
 }
@@ -61,7 +62,8 @@ impl Usage {
         Self { kind, subject: Subject::of(kind, object), amounts: of_object(kind, object, now_us) }
     }
 
-    /// What it uses of the resources that `hard` names; nothing when it is outside of the quota's scopes.
+    /// What it uses of the resources that `hard` names; nothing when it is outside of the quota's
+    /// scopes.
     pub fn under(&self, quota: &ResourceQuota, hard: &Resources) -> Resources {
         if !self.subject.is_under(quota) {
             return Resources::default();
@@ -105,7 +107,8 @@ fn of_service(spec: &ServiceSpec) -> Resources {
 }
 
 fn of_volume_claim(claim: &PersistentVolumeClaim) -> Resources {
-    // A request that is lowered after a failed expansion frees nothing until the volume is known not to grow.
+    // A request that is lowered after a failed expansion frees nothing until the volume is known
+    // not to grow.
     let lists = [claim.spec().resources().requests(), claim.status().allocated_resources()];
     let size =
         lists.iter().filter_map(|list| list.at("storage").quantity()).max().unwrap_or_default();

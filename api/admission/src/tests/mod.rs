@@ -13,7 +13,8 @@ use api_kinds::registry::KINDS;
 use crate::settings::PluginSettings;
 use crate::{Chain, ChainError, Cluster, Operation, Outcome, Refusal, Review};
 
-/// A cluster with the namespace `ns`. Objects are named `plural/name`, requests `plural/name[/subresource]`.
+/// A cluster with the namespace `ns`. Objects are named `plural/name`, requests
+/// `plural/name[/subresource]`.
 #[derive(Default)]
 struct Scene {
     objects: Vec<(String, Value)>,

@@ -11,7 +11,8 @@ use crate::syntax::{Expr, Form};
 use crate::types::Type;
 use crate::value::{Val, time};
 
-/// The regular expressions that are compiled with one program. Further ones are compiled when they run, which is metered.
+/// The regular expressions that are compiled with one program. Further ones are compiled when they
+/// run, which is metered.
 const PATTERNS_MAX: usize = 32;
 /// The functions that run at compile time when their argument is a constant.
 const CONVERSIONS: [&str; 10] =
@@ -181,7 +182,8 @@ impl Checker<'_> {
         }
     }
 
-    /// The conversion of a constant. When it fails, a new expression is refused, and a stored one fails as it runs.
+    /// The conversion of a constant. When it fails, a new expression is refused, and a stored one
+    /// fails as it runs.
     fn convert(&mut self, overloads: &[&Overload], arguments: &[Plan]) -> Option<Val<'static>> {
         let [Plan::Constant(value)] = arguments else { return None };
         let values = std::slice::from_ref(value);

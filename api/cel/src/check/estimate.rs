@@ -1,7 +1,9 @@
-//! Cost estimates, as cel-go makes them: the highest cost of an expression, and the largest size of its value.
+//! Cost estimates, as cel-go makes them: the highest cost of an expression, and the largest size of
+//! its value.
 //!
-//! A size comes from a literal, from a function that bounds its result, or from the schema at the path of an expression. An unknown
-//! size counts as the largest number, so a rule that reads such a value is refused.
+//! A size comes from a literal, from a function that bounds its result, or from the schema at the
+//! path of an expression. An unknown size counts as the largest number, so a rule that reads such a
+//! value is refused.
 
 use super::{Checker, Typed};
 use crate::library::Bounds;
@@ -78,7 +80,8 @@ impl Origin {
 }
 
 impl Checker<'_> {
-    /// The origin of a name. In the rules of a schema every path starts at its root, whatever its first step is.
+    /// The origin of a name. In the rules of a schema every path starts at its root, whatever its
+    /// first step is.
     pub(super) fn start(&self, variable: Option<&Type>) -> Origin {
         self.env.root.as_ref().or(variable).cloned().map_or(Origin::Undeclared, Origin::Declared)
     }

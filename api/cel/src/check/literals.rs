@@ -76,7 +76,8 @@ impl Checker<'_> {
         Ok(Typed::new(plan, Type::map(keys.common, values.common), estimate))
     }
 
-    /// The fields of an `Object` are checked when it is applied: one expression serves several kinds.
+    /// The fields of an `Object` are checked when it is applied: one expression serves several
+    /// kinds.
     pub(super) fn object(&mut self, expr: &Expr, name: &str) -> Checked {
         if !self.env.has_constructors
             || !(matches!(name, "JSONPatch" | "Object") || name.starts_with("Object."))
@@ -105,7 +106,8 @@ impl Checker<'_> {
         Typed::new(Plan::IfPresent(plan.into()), ty.item().clone(), estimate)
     }
 
-    /// Checks expressions that must be of one type. In a new expression `dyn` is a type like any other for this.
+    /// Checks expressions that must be of one type. In a new expression `dyn` is a type like any
+    /// other for this.
     fn homogeneous(&mut self, exprs: &mut dyn Iterator<Item = &Expr>) -> Checked<Elements> {
         let mut all = Elements {
             plans: Vec::new(),

@@ -198,7 +198,8 @@ impl Checker<'_> {
             self.call(body.at, "optional.of", false, vec![value])?
         };
         self.locals.pop();
-        // cel-go expands it to `hasValue()` and a binding of `value()`, and so evaluates the optional twice.
+        // cel-go expands it to `hasValue()` and a binding of `value()`, and so evaluates the
+        // optional twice.
         let read = total([optional.estimate.cost, 1]);
         let estimate = Estimate::costing(total([read, read, LIST_COST, body.estimate.cost]));
         let plan =

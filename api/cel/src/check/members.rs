@@ -63,7 +63,8 @@ impl Checker<'_> {
         let found = |ty: &Type| result(&container.ty, ty.clone(), access);
         let ty = match content(&container.ty) {
             Type::Dyn if !self.env.is_strict => found(&Type::Dyn),
-            // One overload of cel-go fits, which leaves the type open. Where several fit, the result is `dyn`.
+            // One overload of cel-go fits, which leaves the type open. Where several fit, the
+            // result is `dyn`.
             Type::Dyn if is_optional && !key.ty.is_compatible(&Type::Int) => found(&Type::Unbound),
             Type::Dyn => Type::Dyn,
             Type::List(item, _) if key.ty.is_compatible(&Type::Int) => found(item),

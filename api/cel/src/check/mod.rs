@@ -1,7 +1,8 @@
-//! The type checker. One pass over the syntax tree yields its plan, its type, and the estimate of its highest cost.
+//! The type checker. One pass over the syntax tree yields its plan, its type, and the estimate of
+//! its highest cost.
 //!
-//! It has two modes, as Kubernetes has two environments. A new expression is checked strictly, by cel-go's rules. A stored one runs
-//! by wider rules, which accept all that any release accepted.
+//! It has two modes, as Kubernetes has two environments. A new expression is checked strictly, by
+//! cel-go's rules. A stored one runs by wider rules, which accept all that any release accepted.
 
 mod calls;
 mod estimate;
@@ -79,20 +80,23 @@ impl Env {
         self
     }
 
-    /// Declares `variables.name`: the result of the program at this position of an [`Activation`](crate::Activation).
+    /// Declares `variables.name`: the result of the program at this position of an
+    /// [`Activation`](crate::Activation).
     #[must_use]
     pub fn composed(mut self, name: &str, position: usize, ty: Type) -> Self {
         Arc::make_mut(&mut self.composed).insert(name.into(), (position, ty.erased()));
         self
     }
 
-    /// Allows or forbids `Object{…}`, `JSONPatch{…}` and `jsonpatch.escapeKey`, which mutations have.
+    /// Allows or forbids `Object{…}`, `JSONPatch{…}` and `jsonpatch.escapeKey`, which mutations
+    /// have.
     #[must_use]
     pub fn with_constructors(self, has_constructors: bool) -> Self {
         Self { has_constructors, ..self }
     }
 
-    /// Parses and checks an expression. The error names all its faults, but only the first of syntax.
+    /// Parses and checks an expression. The error names all its faults, but only the first of
+    /// syntax.
     pub fn compile(&self, source: &str) -> Result<Program, CompileError> {
         match self.compile_once(source) {
             // Strict inference is not always the narrower one, and all that it lets in must run.
@@ -126,7 +130,8 @@ impl Env {
         }
     }
 
-    /// Whether the result of a program is of a type. That of a stored expression need only be so when it runs.
+    /// Whether the result of a program is of a type. That of a stored expression need only be so
+    /// when it runs.
     pub fn gives(&self, program: &Program, ty: &Type) -> bool {
         if self.is_strict { program.ty.closed().is_same(ty) } else { program.ty.is_compatible(ty) }
     }

@@ -1,4 +1,5 @@
-//! Questions to the authorizer: `authorizer.group('apps').resource('deployments').check('get').allowed()`.
+//! Questions to the authorizer:
+//! `authorizer.group('apps').resource('deployments').check('get').allowed()`.
 
 use api_json::Text;
 use api_kinds::names;

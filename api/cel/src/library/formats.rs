@@ -75,7 +75,8 @@ pub fn is_base64(text: &str) -> bool {
         && digits.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/'))
 }
 
-/// Kubernetes judges a prefix that ends in a hyphen as if one letter stood for its last two characters.
+/// Kubernetes judges a prefix that ends in a hyphen as if one letter stood for its last two
+/// characters.
 fn masked(prefix: &str) -> String {
     let stem = prefix.strip_suffix('-').and_then(|stem| stem.get(..stem.len().checked_sub(1)?));
     stem.map_or_else(|| prefix.to_owned(), |stem| format!("{stem}a"))

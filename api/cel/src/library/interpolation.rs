@@ -14,7 +14,8 @@ const DEFAULT_PRECISION: usize = 6;
 
 pub(super) const ROWS: &[Row] = &[row(".format(string, list<dyn>) -> string", Scan(0), format)];
 
-/// The text up to a clause, and the clause's precision and verb; the verb is `%` where it takes no argument.
+/// The text up to a clause, and the clause's precision and verb; the verb is `%` where it takes no
+/// argument.
 type Clause<'t> = (&'t str, usize, char);
 
 /// Takes the next clause from a format; `None` when it has no more.
@@ -41,7 +42,8 @@ fn take_clause<'t>(rest: &mut &'t str) -> Option<Result<Clause<'t>, String>> {
     }
 }
 
-/// Checks a format against the types of its arguments. A fault comes with the position of its argument, if it has one.
+/// Checks a format against the types of its arguments. A fault comes with the position of its
+/// argument, if it has one.
 pub(crate) fn check_clauses(
     mut format: &str,
     arguments: &[Type],

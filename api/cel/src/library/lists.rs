@@ -92,7 +92,8 @@ pub(super) const ROWS: &[Row] = &[
     }),
 ];
 
-/// In an unordered list, an item of the second list replaces the one with its keys, and the sum is unordered too.
+/// In an unordered list, an item of the second list replaces the one with its keys, and the sum is
+/// unordered too.
 fn concatenate<'a>(first: &List<'a>, second: &List<'a>, meter: &mut Meter) -> Result<Val<'a>> {
     let all = first.iter().chain(second.iter());
     let Some(keys) = first.keys() else { return Ok(all.collect()) };

@@ -1,4 +1,5 @@
-//! Optional values. `or` and `orValue` evaluate their argument only when they need it, and so are macros.
+//! Optional values. `or` and `orValue` evaluate their argument only when they need it, and so are
+//! macros.
 
 use super::Price::Unit;
 use super::{Row, row};

@@ -1,7 +1,8 @@
 //! Overloads: a signature, a price, and an implementation.
 //!
-//! A signature reads `.name(string, int?) -> list<A>`. A leading dot makes it a method of its first argument. A last argument
-//! with `?` may be left out. `A` and `B` stand for any type, and `where T: int uint` repeats the signature for each of these.
+//! A signature reads `.name(string, int?) -> list<A>`. A leading dot makes it a method of its first
+//! argument. A last argument with `?` may be left out. `A` and `B` stand for any type, and
+//! `where T: int uint` repeats the signature for each of these.
 
 use super::price::Price;
 use crate::error::{EvalError, Result, failed, no_overload};
@@ -122,7 +123,8 @@ pub(crate) struct Overload {
 type Bindings = [Option<Type>; 2];
 
 impl Overload {
-    /// The error about values that no overload of this function takes. As in cel-go, that of an operator names nothing.
+    /// The error about values that no overload of this function takes. As in cel-go, that of an
+    /// operator names nothing.
     pub(crate) fn mismatch(&self, values: &[Val<'_>]) -> EvalError {
         if !self.name.starts_with(|c: char| c.is_ascii_alphabetic()) {
             return no_overload();

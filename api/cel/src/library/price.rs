@@ -1,4 +1,5 @@
-//! The price of a call: estimated from the bounds of its arguments, and charged from their values. The formulas are Kubernetes'.
+//! The price of a call: estimated from the bounds of its arguments, and charged from their values.
+//! The formulas are Kubernetes'.
 
 use crate::error::Result;
 use crate::meter::{LIST_COST, Meter};

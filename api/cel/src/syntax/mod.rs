@@ -1,4 +1,5 @@
-//! The syntax tree. Operators are calls, under cel-go's names (`_+_`); macros are calls until they are checked.
+//! The syntax tree. Operators are calls, under cel-go's names (`_+_`); macros are calls until they
+//! are checked.
 
 mod lexer;
 mod parser;

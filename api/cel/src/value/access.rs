@@ -23,7 +23,8 @@ impl fmt::Debug for dyn Authorizer + '_ {
 /// A question to an authorizer. Fields that an expression did not set are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AccessCheck {
-    /// Namespace and name of the ServiceAccount that it is about; `None` for the user of the request.
+    /// Namespace and name of the ServiceAccount that it is about; `None` for the user of the
+    /// request.
     pub service_account: Option<(Text, Text)>,
     /// The verb.
     pub verb: Text,

@@ -15,7 +15,8 @@ impl<'a> Val<'a> {
         Self::typed(value, &DYN)
     }
 
-    /// JSON of a type, which says what strings and numbers stand for. A string that breaks its format stays a string.
+    /// JSON of a type, which says what strings and numbers stand for. A string that breaks its
+    /// format stays a string.
     pub fn typed(value: &'a Value, ty: &'a Type) -> Self {
         let ty = ty.bare();
         match value {

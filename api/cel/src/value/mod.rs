@@ -29,7 +29,8 @@ use crate::pattern::Regex;
 /// The memory that an item of a list takes.
 pub(crate) const ITEM_BYTES: usize = size_of::<Val<'_>>();
 
-/// A value. Lists and maps may borrow JSON, which is converted as far as it is read. Clones are cheap.
+/// A value. Lists and maps may borrow JSON, which is converted as far as it is read. Clones are
+/// cheap.
 #[derive(Clone, Debug)]
 pub enum Val<'a> {
     /// `null`.

@@ -10,7 +10,8 @@ pub struct Version {
 }
 
 impl Version {
-    /// With `normalize`, a leading `v`, leading zeros and missing numbers are accepted; the last only without a label.
+    /// With `normalize`, a leading `v`, leading zeros and missing numbers are accepted; the last
+    /// only without a label.
     pub(crate) fn parse(text: &str, normalize: bool) -> Option<Self> {
         let text = text.strip_prefix('v').filter(|_| normalize).unwrap_or(text);
         let is_labelled = text.contains(['+', '-']);

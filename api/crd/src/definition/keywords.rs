@@ -1,4 +1,5 @@
-//! The keywords of JSON Schema that definitions may use. There is no `$ref`: no schema refers to itself.
+//! The keywords of JSON Schema that definitions may use. There is no `$ref`: no schema refers to
+//! itself.
 
 use std::collections::BTreeSet;
 
@@ -39,7 +40,8 @@ const NOT_BESIDE_STATUS: [&str; 22] = [
     "dependencies",
 ];
 
-/// Different patterns in one schema: each may take milliseconds to compile. Published definitions have some dozens.
+/// Different patterns in one schema: each may take milliseconds to compile. Published definitions
+/// have some dozens.
 const PATTERNS_MAX: usize = 1000;
 
 pub(super) fn validate_root(root: &Value, has_status: bool, at: Path<'_>, findings: &mut Findings) {

@@ -1,5 +1,5 @@
-//! Validation of the schemas in a CustomResourceDefinition, in Kubernetes' words. Everything else about a definition is judged in
-//! `api/kinds`.
+//! Validation of the schemas in a CustomResourceDefinition, in Kubernetes' words. Everything else
+//! about a definition is judged in `api/kinds`.
 
 mod defaults;
 mod keywords;
@@ -23,7 +23,8 @@ use self::precedents::Precedents;
 use crate::nesting;
 use crate::structural::Node;
 
-/// Findings about the schemas of a definition. An update may keep what the `old` definition has, even where it is refused today.
+/// Findings about the schemas of a definition. An update may keep what the `old` definition has,
+/// even where it is refused today.
 pub fn validate_schemas(crd: &Value, old: Option<&Value>) -> Causes {
     if let Some(cause) = nesting::validate(crd) {
         return vec![cause];

@@ -36,7 +36,8 @@ impl Precedents {
         self.costs.contains_key(source)
     }
 
-    /// Whether a cost does not count: the limits were exceeded before, and this expression has become no dearer.
+    /// Whether a cost does not count: the limits were exceeded before, and this expression has
+    /// become no dearer.
     pub(super) fn excuses(&self, source: &str, cost: u64) -> bool {
         self.is_over_budget && self.costs.get(source).is_some_and(|known| cost <= *known)
     }

@@ -1,4 +1,5 @@
-//! Validation of `x-kubernetes-validations`: the fields of each rule, that it compiles, and its estimated cost.
+//! Validation of `x-kubernetes-validations`: the fields of each rule, that it compiles, and its
+//! estimated cost.
 
 use std::cell::OnceCell;
 
@@ -73,7 +74,8 @@ pub(super) fn validate_sources(schema: &Value, at: Path<'_>, findings: &mut Find
     }
 }
 
-/// Findings about the compiled rules of a schema. Those at or above one of the `faults` are left for later.
+/// Findings about the compiled rules of a schema. Those at or above one of the `faults` are left
+/// for later.
 pub(super) fn validate(
     root: &Value,
     at: Path<'_>,
@@ -133,7 +135,8 @@ fn total(expressions: &[Expression<'_>]) -> u64 {
 #[derive(Clone, Copy)]
 struct Surroundings<'a> {
     is_root: bool,
-    /// How many values of the node an object may have; `None` when only the size of a request limits them.
+    /// How many values of the node an object may have; `None` when only the size of a request
+    /// limits them.
     cardinality: Option<u64>,
     /// The outermost list whose items have no keys, and so no old values.
     uncorrelated: Option<Path<'a>>,

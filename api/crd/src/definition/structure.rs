@@ -1,4 +1,5 @@
-//! The rules that make a schema structural: every value has one type, which is said outside of `allOf`, `anyOf`, `oneOf` and `not`.
+//! The rules that make a schema structural: every value has one type, which is said outside of
+//! `allOf`, `anyOf`, `oneOf` and `not`.
 
 use api_json::{Value, json};
 use api_kinds::findings::Findings;

@@ -1,11 +1,13 @@
-//! Correlation: which item of the old list an item of the new one is. Only lists of type `map` tell.
+//! Correlation: which item of the old list an item of the new one is. Only lists of type `map`
+//! tell.
 
 use std::collections::BTreeMap;
 
 use api_json::Value;
 use api_schema::definitions::ListKind;
 
-/// What tells an item from the others: its keys in a `map`, else the item itself. Equal ones are written alike.
+/// What tells an item from the others: its keys in a `map`, else the item itself. Equal ones are
+/// written alike.
 pub(super) fn identity(list: &ListKind, item: &Value) -> String {
     let mut identity = match list {
         ListKind::Map(keys) => {

@@ -4,7 +4,8 @@ use api_json::Value;
 
 use super::node::Node;
 
-/// Bytes that defaults may add. Defaults in lists multiply; an object that reaches this is too large to be stored anyway.
+/// Bytes that defaults may add. Defaults in lists multiply; an object that reaches this is too
+/// large to be stored anyway.
 const ADDED_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// Fills in what is absent, and nulls that are not allowed.

@@ -1,10 +1,12 @@
-//! Paths to one field of a schema, as `fieldPath` of rules and selectable fields have them: `.spec.labels['a.b']`.
+//! Paths to one field of a schema, as `fieldPath` of rules and selectable fields have them:
+//! `.spec.labels['a.b']`.
 
 use api_json::Value;
 
 const NO_FIELD: &str = "does not refer to a valid field";
 
-/// Follows a path through a schema. Returns it as findings spell it (`.spec.labels[a.b]`), and the schema at its end.
+/// Follows a path through a schema. Returns it as findings spell it (`.spec.labels[a.b]`), and the
+/// schema at its end.
 pub(crate) fn resolve<'s>(
     mut path: &str,
     mut schema: &'s Value,

@@ -1,4 +1,5 @@
-//! Structural schemas (KEP-2335), compiled to a tree of [`Node`]s, and the walks of an object along one.
+//! Structural schemas (KEP-2335), compiled to a tree of [`Node`]s, and the walks of an object along
+//! one.
 
 mod correlation;
 pub(crate) mod defaulting;

@@ -1,4 +1,5 @@
-//! One node of a compiled schema. Descriptions are left out, and what few nodes have is boxed: large definitions have thousands.
+//! One node of a compiled schema. Descriptions are left out, and what few nodes have is boxed:
+//! large definitions have thousands.
 
 use std::collections::BTreeMap;
 

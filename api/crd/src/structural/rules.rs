@@ -17,7 +17,8 @@ const BUDGET: u64 = 10_000_000;
 const MESSAGE_BYTES_MAX: usize = 5 * 1024;
 const NO_FURTHER: &str = "no further validation rules will be run";
 
-/// Adds the findings of rules to those of keywords. Rules rely on types and sizes, and do not run when these are wrong.
+/// Adds the findings of rules to those of keywords. Rules rely on types and sizes, and do not run
+/// when these are wrong.
 pub(crate) fn validate(
     node: &Node,
     new: &Value,

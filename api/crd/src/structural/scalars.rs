@@ -15,7 +15,8 @@ use super::place::Place;
 const KEYWORDS: [&str; 7] =
     ["format", "pattern", "minLength", "maxLength", "minimum", "maximum", "multipleOf"];
 
-/// The patterns of a schema by their text: generated schemas have the same few in hundreds of places.
+/// The patterns of a schema by their text: generated schemas have the same few in hundreds of
+/// places.
 pub(super) type Patterns = BTreeMap<Text, Arc<Pattern>>;
 
 /// A regular expression, compiled when a value first meets it.
@@ -87,7 +88,8 @@ impl ScalarKeywords {
         }))
     }
 
-    /// How many checks kube-openapi counts for the format: two for the type, and one for a string of a known format.
+    /// How many checks kube-openapi counts for the format: two for the type, and one for a string
+    /// of a known format.
     pub(super) fn format_checks(&self, value: &Value) -> usize {
         if self.format.is_empty() {
             0

@@ -1,4 +1,5 @@
-//! Validation of a value by the keywords of its schema, with ratcheting: what an update leaves as it was is not judged (KEP-4008).
+//! Validation of a value by the keywords of its schema, with ratcheting: what an update leaves as
+//! it was is not judged (KEP-4008).
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -15,8 +16,8 @@ use super::{correlation, embedded};
 /// Findings after which validation stops. Each may be as long as an `enum`.
 pub(super) const CAUSES_MAX: usize = 100;
 
-/// Values, keywords and bytes that one validation may look at: junctors multiply with the items of lists. Several times what the
-/// largest object needs without them.
+/// Values, keywords and bytes that one validation may look at: junctors multiply with the items of
+/// lists. Several times what the largest object needs without them.
 const STEPS_MAX: usize = 20_000_000;
 
 /// Findings about a value.
@@ -33,7 +34,8 @@ pub(crate) fn validate(node: &Node, value: &Value, old: Option<&Value>, at: Plac
 struct Validator {
     causes: Causes,
     steps: usize,
-    /// Checks made, counted as kube-openapi does. Of failed alternatives it reports the one with the most.
+    /// Checks made, counted as kube-openapi does. Of failed alternatives it reports the one with
+    /// the most.
     checks: usize,
 }
 
@@ -165,7 +167,8 @@ impl Validator {
         }
     }
 
-    /// Validates a value against each schema, apart from the findings so far. Returns those that it meets, and the others.
+    /// Validates a value against each schema, apart from the findings so far. Returns those that it
+    /// meets, and the others.
     fn alternatives(
         &mut self,
         nodes: &[Node],

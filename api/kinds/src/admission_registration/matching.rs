@@ -21,7 +21,8 @@ const SELECTORS: [Field<MatchResources, LabelSelector>; 2] =
 /// Kubernetes' limit.
 const CONDITIONS_MAX: usize = 64;
 
-/// Defaults of `MatchResources`, or of the policy and the selectors of a webhook, which has the same fields for them.
+/// Defaults of `MatchResources`, or of the policy and the selectors of a webhook, which has the
+/// same fields for them.
 pub(super) fn default(matcher: &mut MatchResources) {
     matcher.set_default(MatchResources::MATCH_POLICY, MatchPolicyType::Equivalent);
     for name in SELECTORS {

@@ -1,4 +1,5 @@
-//! admissionregistration.k8s.io/v1: webhooks and policies. Their CEL is compiled by the API server, not here.
+//! admissionregistration.k8s.io/v1: webhooks and policies. Their CEL is compiled by the API server,
+//! not here.
 
 pub(crate) mod client_config;
 mod matching;

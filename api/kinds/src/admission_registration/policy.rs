@@ -1,4 +1,5 @@
-//! What validating and mutating admission policies share, and what their bindings share. Both are read as the validating kind.
+//! What validating and mutating admission policies share, and what their bindings share. Both are
+//! read as the validating kind.
 
 use api_json::Value;
 use api_types::View;

@@ -1,4 +1,5 @@
-//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration. Both are read as the first, which has one more field.
+//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration. Both are read as the first,
+//! which has one more field.
 
 use std::collections::BTreeSet;
 

@@ -35,7 +35,8 @@ fn bundle(conversion: &Conversion) -> &Value {
     conversion.webhook().client_config().json_at(WebhookClientConfig::CA_BUNDLE)
 }
 
-/// Whether a conversion has a `caBundle` without a certificate, such as the placeholder of a manifest.
+/// Whether a conversion has a `caBundle` without a certificate, such as the placeholder of a
+/// manifest.
 pub(super) fn has_invalid_bundle(conversion: &Conversion) -> bool {
     let pem = x509::bytes(bundle(conversion));
     !pem.is_empty() && !x509::has_certificate(&pem)

@@ -197,7 +197,8 @@ impl Crd {
         self.holds("Established")
     }
 
-    /// Whether the `caBundle` of its conversion webhook has no certificate. Such a definition is not established.
+    /// Whether the `caBundle` of its conversion webhook has no certificate. Such a definition is
+    /// not established.
     pub fn has_invalid_ca_bundle(&self) -> bool {
         conversion::has_invalid_bundle(CustomResourceConversion::of(&self.spec.conversion))
     }
@@ -223,8 +224,8 @@ impl Crd {
         Approval::of(&self.spec.group, &self.metadata.annotations.approval)
     }
 
-    /// The kind of a version, served or not. `None` until the definition is established, and for one that is named like a built-in
-    /// resource: it would have that resource's keys.
+    /// The kind of a version, served or not. `None` until the definition is established, and for
+    /// one that is named like a built-in resource: it would have that resource's keys.
     pub fn kind(&self, version: &str) -> Option<&'static Kind> {
         let version = self.spec.versions.iter().find(|known| known.name == version)?;
         let is_builtin = registry::by_plural(&self.spec.group, &self.spec.names.plural).is_some();

@@ -1,8 +1,9 @@
 //! The [`Kind`] of a version of a custom resource.
 //!
-//! Kinds are interned, as a compiler interns symbols: equal names give the same address for the life of the process, so that a
-//! custom kind is a `&'static Kind` like any other. A kind holds names alone. Changing a schema, or deleting a definition and
-//! installing it again, adds nothing here; whether a kind is served is said by the store and never by this table.
+//! Kinds are interned, as a compiler interns symbols: equal names give the same address for the
+//! life of the process, so that a custom kind is a `&'static Kind` like any other. A kind holds
+//! names alone. Changing a schema, or deleting a definition and installing it again, adds nothing
+//! here; whether a kind is served is said by the store and never by this table.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -65,7 +66,8 @@ pub(super) fn of(crd: &Crd, version: &CrdVersion) -> &'static Kind {
     let signature = Signature {
         group: crd.spec.group.clone(),
         version: version.name.clone(),
-        // The plural is part of the keys: it is the spec's, which never changes, whatever is written to the status.
+        // The plural is part of the keys: it is the spec's, which never changes, whatever is
+        // written to the status.
         names: Names { plural: crd.spec.names.plural.clone(), ..crd.status.accepted_names.clone() },
         is_namespaced: crd.spec.scope == "Namespaced",
         has_status: version.subresources.status.is_some(),

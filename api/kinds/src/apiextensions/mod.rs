@@ -1,5 +1,5 @@
-//! CustomResourceDefinition (apiextensions.k8s.io/v1), and the kinds that such objects define. Their schemas are judged and
-//! compiled in `api/crd`, which has CEL.
+//! CustomResourceDefinition (apiextensions.k8s.io/v1), and the kinds that such objects define.
+//! Their schemas are judged and compiled in `api/crd`, which has CEL.
 
 mod approval;
 mod conversion;
@@ -50,7 +50,8 @@ pub static CUSTOM_RESOURCE_DEFINITION: Kind = Kind {
         },
         prepare_update: |new, old| {
             keep_status(new, old);
-            // In a schema every empty value says something: `default: false`, `maxItems: 0`, `status: {}`.
+            // In a schema every empty value says something: `default: false`, `maxItems: 0`,
+            // `status: {}`.
             let (spec, before) = (Definition::of(new).spec(), Definition::of(old));
             let generation =
                 before.metadata().generation().unwrap_or(0) + i64::from(spec != before.spec());
@@ -137,7 +138,8 @@ fn record_storage_version(crd: &mut Definition) {
     }
 }
 
-/// At the first DELETE of a definition: it stays, terminating, until a controller has deleted its objects.
+/// At the first DELETE of a definition: it stays, terminating, until a controller has deleted its
+/// objects.
 pub fn begin_deletion(object: &mut Value, now_us: i64) {
     let crd = Definition::of_mut(object);
     if !crd.metadata().finalizers().contains(CLEANUP_FINALIZER) {

@@ -22,8 +22,9 @@ const COLUMN_FORMATS: [&str; 8] =
     ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 const NO_JSON_PATH: &str = "must be a simple json path starting with .";
 
-/// Visits the versions that have a field, with the path of that field in findings. What all versions have alike is visited once, and
-/// is at `spec.<shared>`, where Kubernetes' internal type keeps it.
+/// Visits the versions that have a field, with the path of that field in findings. What all
+/// versions have alike is visited once, and is at `spec.<shared>`, where Kubernetes' internal type
+/// keeps it.
 fn each_version<T>(
     crd: &Value,
     field: Field<Version, T>,
@@ -47,12 +48,14 @@ fn each_version<T>(
     }
 }
 
-/// Visits the versions that have a schema, with its path in findings. A schema that all share is visited once.
+/// Visits the versions that have a schema, with its path in findings. A schema that all share is
+/// visited once.
 pub fn each_schema(crd: &Value, visit: impl FnMut(&Value, Path<'_>)) {
     each_version(crd, Version::SCHEMA, "validation", visit);
 }
 
-/// Visits the versions that have `selectableFields`, with their path in findings. A list that all share is visited once.
+/// Visits the versions that have `selectableFields`, with their path in findings. A list that all
+/// share is visited once.
 pub fn each_selectable_fields(crd: &Value, visit: impl FnMut(&Value, Path<'_>)) {
     each_version(crd, Version::SELECTABLE_FIELDS, Version::SELECTABLE_FIELDS.name(), visit);
 }

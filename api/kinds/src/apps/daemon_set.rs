@@ -17,7 +17,8 @@ use crate::selector::format_labels;
 use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Kind, Strategy};
 
-/// The older count of template changes, which `kubectl` no longer shows but the API still has as an annotation.
+/// The older count of template changes, which `kubectl` no longer shows but the API still has as an
+/// annotation.
 const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 /// DaemonSet.

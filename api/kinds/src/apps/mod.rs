@@ -15,7 +15,8 @@ use crate::kind::{bump_generation, set_generation};
 use crate::names;
 use crate::validation::Cursor;
 
-/// Findings about counts in a status: none negative, none above the replicas. `ready` is how a finding names the ready ones.
+/// Findings about counts in a status: none negative, none above the replicas. `ready` is how a
+/// finding names the ready ones.
 fn validate_counts<S>(
     status: Cursor<'_, S>,
     counts: &[Field<S, i64>],
@@ -74,7 +75,8 @@ pub(crate) fn at_most_all(amount: Cursor<'_, IntOrString>, findings: &mut Findin
     }
 }
 
-/// As for any kind with a spec, but annotations count too: a Deployment hands them on to its ReplicaSets.
+/// As for any kind with a spec, but annotations count too: a Deployment hands them on to its
+/// ReplicaSets.
 fn bump_generation_with_annotations(new: &mut Value, old: &Value) {
     bump_generation(new, old);
     let (after, before) = (Deployment::of(new).metadata(), Deployment::of(old).metadata());

@@ -53,7 +53,8 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
     ..Kind::BASE
 };
 
-/// Where metrics come from, and the field that says so. Each source has the `target` of a [`ResourceMetricSource`].
+/// Where metrics come from, and the field that says so. Each source has the `target` of a
+/// [`ResourceMetricSource`].
 const SOURCES: [(&str, Field<MetricSpec, Value>); 5] = [
     ("ContainerResource", MetricSpec::CONTAINER_RESOURCE.untyped()),
     ("External", MetricSpec::EXTERNAL.untyped()),

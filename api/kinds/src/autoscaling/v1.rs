@@ -1,5 +1,5 @@
-//! HorizontalPodAutoscaler in autoscaling/v1: it has one field, for the CPU. Other metrics, the behaviour and the
-//! conditions are annotations there.
+//! HorizontalPodAutoscaler in autoscaling/v1: it has one field, for the CPU. Other metrics, the
+//! behaviour and the conditions are annotations there.
 
 use std::collections::BTreeMap;
 
@@ -43,8 +43,9 @@ const ANNOTATIONS: [&str; 6] = [
     "autoscaling.alpha.kubernetes.io/scale-up-tolerance",
 ];
 
-/// The parts of each source of metrics: where a part is in v2, and what the annotations of v1 call it. `*` stands for `target` in
-/// a spec, and for `current` in a status. A `MetricStatus` is converted as a `MetricSpec`: they differ only in that word.
+/// The parts of each source of metrics: where a part is in v2, and what the annotations of v1 call
+/// it. `*` stands for `target` in a spec, and for `current` in a status. A `MetricStatus` is
+/// converted as a `MetricSpec`: they differ only in that word.
 const SOURCES: &[(Field<MetricSpec, Value>, &[Part])] = &[
     (MetricSpec::RESOURCE.untyped(), &[NAME, AVERAGE_UTILIZATION, AVERAGE_VALUE]),
     (
@@ -136,7 +137,8 @@ impl Version for V1 {
         let share =
             V1Spec::of_mut(spec.json_mut()).remove(V1Spec::TARGET_CPU_UTILIZATION_PERCENTAGE);
         metrics.extend(share.and_then(|share| share.as_i64()).map(cpu_metric));
-        // A default in a conversion, as in Kubernetes: it decides what an apply in the other version removes.
+        // A default in a conversion, as in Kubernetes: it decides what an apply in the other
+        // version removes.
         if metrics.is_empty() {
             metrics.push(cpu_metric(DEFAULT_CPU_PERCENT));
         }
@@ -310,7 +312,8 @@ fn always_written(source: &str, word: &str) -> Option<&'static str> {
     }
 }
 
-/// The fields of the structs in annotations, in the order of Go's encoder, and whether it writes those that are not set.
+/// The fields of the structs in annotations, in the order of Go's encoder, and whether it writes
+/// those that are not set.
 const STRUCTS: &[(&[&str], bool)] = &[
     (&["scaleUp", "scaleDown"], true),
     (&["stabilizationWindowSeconds", "selectPolicy", "policies", "tolerance"], true),
@@ -345,8 +348,8 @@ fn sorted(labels: &Value) -> Value {
     sorted.into_iter().map(|(key, value)| (key.to_owned(), value.clone())).collect::<Map>().into()
 }
 
-/// Raises the generation of an update in v1 that rewrites the spec of `stored`, which is in v2: the metric of the CPU moves
-/// to the end.
+/// Raises the generation of an update in v1 that rewrites the spec of `stored`, which is in v2: the
+/// metric of the CPU moves to the end.
 pub fn count_rewrite(new: &mut Value, stored: &Value) {
     let mut rewritten = stored.clone();
     V1::from_stored(&mut rewritten);
@@ -357,7 +360,8 @@ pub fn count_rewrite(new: &mut Value, stored: &Value) {
     }
 }
 
-/// A metric with each of its sources filled again. Both versions call the type and the sources the same.
+/// A metric with each of its sources filled again. Both versions call the type and the sources the
+/// same.
 fn convert(metric: &MetricSpec, fill: impl Fn(&str, &Value, &mut Value, &[Part])) -> Value {
     let mut converted = MetricSpec::default();
     converted.set(MetricSpec::TYPE.untyped(), metric.json_at(MetricSpec::TYPE));
@@ -369,8 +373,8 @@ fn convert(metric: &MetricSpec, fill: impl Fn(&str, &Value, &mut Value, &[Part])
     converted.into_json()
 }
 
-/// Names of fields with another first letter: the annotation of the behaviour has those of Go's structs, and `null`
-/// for what is not set.
+/// Names of fields with another first letter: the annotation of the behaviour has those of Go's
+/// structs, and `null` for what is not set.
 fn renamed(value: Value, first: fn(&char) -> char) -> Value {
     match value {
         Value::Object(map) => {

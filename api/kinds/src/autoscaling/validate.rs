@@ -202,7 +202,8 @@ fn metric_target(target: Cursor<'_, MetricTarget>, findings: &mut Findings) {
     target.field(MetricTarget::AVERAGE_UTILIZATION).within(1.., "must be greater than 0", findings);
 }
 
-/// `minReplicas: 0` needs a gate, unless it is stored. Every version has that field in the same place.
+/// `minReplicas: 0` needs a gate, unless it is stored. Every version has that field in the same
+/// place.
 pub(super) fn scale_to_zero(new: &Value, old: Option<&Value>, gates: &FeatureGates) -> Causes {
     let is_zero = |object: &Value| Autoscaler::of(object).spec().min_replicas() == Some(0);
     findings_at(new, Autoscaler::SPEC, |spec, findings| {

@@ -77,7 +77,8 @@ pub static JOB: Kind = Kind {
     ..Kind::BASE
 };
 
-/// Completions of an indexed Job, and pods at once, beyond which both together are too many to keep count of.
+/// Completions of an indexed Job, and pods at once, beyond which both together are too many to keep
+/// count of.
 const MANY_COMPLETIONS: i64 = 100_000;
 const MANY_AT_ONCE: i64 = 10_000;
 /// The most parallel pods, and failed indexes, of an Indexed Job.
@@ -107,7 +108,8 @@ pub(super) fn is_indexed(spec: &JobSpec) -> bool {
     spec.completion_mode() == Some(CompletionMode::Indexed)
 }
 
-/// Drops the disabled fields of a Job's spec, or of a CronJob's template. `old` is absent for a new object.
+/// Drops the disabled fields of a Job's spec, or of a CronJob's template. `old` is absent for a new
+/// object.
 pub(super) fn drop_disabled(spec: &mut JobSpec, old: &JobSpec, gates: &FeatureGates) {
     if !gates.enabled(Gate::WorkloadWithJob) && !old.has(JobSpec::SCHEDULING) {
         spec.remove(JobSpec::SCHEDULING);
@@ -126,7 +128,8 @@ fn set_defaults(object: &mut Value) {
 fn prepare_create(object: &mut Value) {
     (Strategy::SPEC_AND_STATUS.prepare_create)(object);
     let job = Job::of_mut(object);
-    // Labels that the Job has from its template by default are one map with those, in Go too: it gets the generated ones.
+    // Labels that the Job has from its template by default are one map with those, in Go too: it
+    // gets the generated ones.
     let of_template = job.spec().template().metadata().labels().json().as_object();
     if job
         .metadata()
@@ -309,7 +312,8 @@ pub(super) fn validate_spec(spec: Cursor<'_, JobSpec>, findings: &mut Findings) 
     );
 }
 
-/// Findings about an Indexed Job. Its numbers are limited because its status contains lists of indexes.
+/// Findings about an Indexed Job. Its numbers are limited because its status contains lists of
+/// indexes.
 fn indexed(spec: Cursor<'_, JobSpec>, findings: &mut Findings) {
     let (parallelism, most_failed) =
         (spec.field(JobSpec::PARALLELISM), spec.field(JobSpec::MAX_FAILED_INDEXES));
@@ -406,7 +410,8 @@ fn is_idle(job: &Job) -> bool {
         && (!status.has(JobStatus::START_TIME) || job_status::holds(status, "Suspended"))
 }
 
-/// Findings about a change of the template. While a Job is idle, its scheduling fields and resources may change.
+/// Findings about a change of the template. While a Job is idle, its scheduling fields and
+/// resources may change.
 fn validate_template_update(new: &Value, old: &Job, gates: &FeatureGates) -> Causes {
     findings_at(new, Job::SPEC, |spec, findings| {
         let (template, mut allowed) =

@@ -1,4 +1,5 @@
-//! Validation of a Job's `scheduling`, which has the fields of a PodGroup's spec, all of them optional.
+//! Validation of a Job's `scheduling`, which has the fields of a PodGroup's spec, all of them
+//! optional.
 
 use api_types::batch::{JobSchedulingConfiguration as Scheduling, JobSpec};
 use api_types::scheduling::PodGroupSpec;

@@ -1,8 +1,9 @@
 //! Validation of updates of a Job's status.
 //!
-//! Any controller can manage Jobs (`spec.managedBy`), so the rules protect what clients rely on: a finished Job stays finished,
-//! and its counters do not decrease. Most rules apply only to changed fields: a change of the spec may have made the others
-//! invalid, until the controller updates them.
+//! Any controller can manage Jobs (`spec.managedBy`), so the rules protect what clients rely on: a
+//! finished Job stays finished, and its counters do not decrease. Most rules apply only to changed
+//! fields: a change of the spec may have made the others invalid, until the controller updates
+//! them.
 
 use std::collections::BTreeSet;
 

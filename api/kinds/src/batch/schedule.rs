@@ -31,7 +31,8 @@ const DESCRIPTORS: &[(&str, &str)] = &[
     ("@hourly", "0 * * * *"),
 ];
 
-/// How many years ahead the next time is searched, as in robfig/cron. 29 February may be up to 8 years away.
+/// How many years ahead the next time is searched, as in robfig/cron. 29 February may be up to 8
+/// years away.
 const YEARS_MAX: i16 = 5;
 
 /// A cron schedule.
@@ -51,7 +52,8 @@ pub enum Schedule {
         months: u64,
         /// Days of the week, from Sunday.
         weekdays: u64,
-        /// Whether the day of the month and that of the week must both match: one of them is `*`. Otherwise one is enough.
+        /// Whether the day of the month and that of the week must both match: one of them is `*`.
+        /// Otherwise one is enough.
         both_days: bool,
     },
 }
@@ -98,8 +100,9 @@ impl Schedule {
         Ok(Self::At { minutes, hours, days, months, weekdays, both_days: any_day || any_weekday })
     }
 
-    /// The first time after another, in microseconds since the Unix epoch; `None` when there is none. When the clocks change,
-    /// times in a skipped hour are skipped, and those in a repeated hour occur twice.
+    /// The first time after another, in microseconds since the Unix epoch; `None` when there is
+    /// none. When the clocks change, times in a skipped hour are skipped, and those in a repeated
+    /// hour occur twice.
     pub fn next_us(&self, after_us: i64, zone: &Zone) -> Option<i64> {
         let after_s = after_us.div_euclid(1_000_000);
         let next_s = match self {

@@ -1,4 +1,5 @@
-//! Whether a certificate and a private key in PEM make a pair, in the words of Go's `tls.X509KeyPair`.
+//! Whether a certificate and a private key in PEM make a pair, in the words of Go's
+//! `tls.X509KeyPair`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -38,7 +39,8 @@ pub(crate) fn fault(certificate: &[u8], key: &[u8]) -> Option<String> {
     if key.first() != Some(&SEQUENCE) {
         return Some("tls: failed to parse private key".to_owned());
     }
-    // An RSA key holds its modulus, and an elliptic one may hold its public point in a bit string. Nothing is computed.
+    // An RSA key holds its modulus, and an elliptic one may hold its public point in a bit string.
+    // Nothing is computed.
     let is_foreign = match leaf.public_key().parsed() {
         Ok(PublicKey::RSA(public)) => !holds(key, public.modulus),
         Ok(PublicKey::EC(point)) => {
@@ -50,13 +52,15 @@ pub(crate) fn fault(certificate: &[u8], key: &[u8]) -> Option<String> {
     is_foreign.then(|| "tls: private key does not match public key".to_owned())
 }
 
-/// Whether a part begins within the first bytes of a key. That is where public parts are, and it bounds the search.
+/// Whether a part begins within the first bytes of a key. That is where public parts are, and it
+/// bounds the search.
 fn holds(key: &[u8], part: &[u8]) -> bool {
     const HEAD_BYTES_MAX: usize = 256;
     key.windows(part.len().max(1)).take(HEAD_BYTES_MAX).any(|window| window == part)
 }
 
-/// The label and the content of each whole block. The parser of certificates keeps only the first word of a label.
+/// The label and the content of each whole block. The parser of certificates keeps only the first
+/// word of a label.
 fn blocks(pem: &[u8]) -> Vec<(String, Vec<u8>)> {
     let block = |text: &str| {
         let (label, rest) = text.split_once("-----")?;

@@ -1,4 +1,5 @@
-//! CertificateSigningRequest. Its spec never changes; `/approval` writes the decision, `/status` the certificate.
+//! CertificateSigningRequest. Its spec never changes; `/approval` writes the decision, `/status`
+//! the certificate.
 
 use api_json::Value;
 use api_types::authentication::UserInfo;
@@ -73,7 +74,8 @@ pub const APPROVAL: PartialUpdate = PartialUpdate {
     validate: validate_conditions,
 };
 
-/// Records the requester, a `UserInfo`, in place of what the client claims. The spec has the same four fields.
+/// Records the requester, a `UserInfo`, in place of what the client claims. The spec has the same
+/// four fields.
 pub fn set_requester(request: &mut Value, user: &Value) {
     let Some(spec) = Request::of_mut(request).get_mut(Request::SPEC) else { return };
     let (requester, user) = (UserInfo::of_mut(spec.json_mut()), UserInfo::of(user));

@@ -161,7 +161,8 @@ pub struct Certificate {
     pub not_after_s: i64,
 }
 
-/// The certificates of a PEM text, up to the first broken block. Text between the blocks is skipped.
+/// The certificates of a PEM text, up to the first broken block. Text between the blocks is
+/// skipped.
 pub fn certificates(pem: &[u8]) -> Vec<Result<Certificate, X509Error>> {
     let mut found = Vec::new();
     for block in Pem::iter_from_buffer(pem) {
@@ -173,7 +174,8 @@ pub fn certificates(pem: &[u8]) -> Vec<Result<Certificate, X509Error>> {
     found
 }
 
-/// Whether a PEM text has a certificate. Other blocks are skipped, as when Go reads trusted authorities.
+/// Whether a PEM text has a certificate. Other blocks are skipped, as when Go reads trusted
+/// authorities.
 pub fn has_certificate(pem: &[u8]) -> bool {
     Pem::iter_from_buffer(pem).map_while(Result::ok).any(|block| certificate(block).is_ok())
 }

@@ -1,4 +1,5 @@
-//! ComponentStatus: the health of the control plane. It is computed for each request, and never stored.
+//! ComponentStatus: the health of the control plane. It is computed for each request, and never
+//! stored.
 
 use api_types::View;
 use api_types::core::{ComponentCondition, ComponentStatus};

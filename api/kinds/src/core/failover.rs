@@ -1,7 +1,8 @@
 //! Failover of pods by self-fencing: the names and times that nodes and the leader agree on.
 //!
-//! A node stops a pod with the annotation [`WITHIN`] when it cannot renew its Lease. The leader waits for longer than that, and
-//! deletes the pod. `docs/decisions/project/self-fencing.md` has the argument.
+//! A node stops a pod with the annotation [`WITHIN`] when it cannot renew its Lease. The leader
+//! waits for longer than that, and deletes the pod. `docs/decisions/project/self-fencing.md` has
+//! the argument.
 
 use std::ops::RangeInclusive;
 
@@ -11,11 +12,11 @@ use api_duration::{HOUR_NS, SECOND_NS};
 pub const WITHIN: &str = "trireme.io/failover-within";
 /// The condition of such a pod. It is true when the node has promised to stop the pod in time.
 pub const CONDITION: &str = "trireme.io/SelfFencing";
-/// The annotation of a node's Lease that repeats its `renewTime`. It differs when the last renewal came from an agent that
-/// keeps no such promise, such as that of an older release.
+/// The annotation of a node's Lease that repeats its `renewTime`. It differs when the last renewal
+/// came from an agent that keeps no such promise, such as that of an older release.
 pub const RENEWED: &str = "trireme.io/self-fencing";
-/// The annotation of a node's Lease with the microseconds for which it has not been renewed, at least. The leader writes it,
-/// and every renewal removes it.
+/// The annotation of a node's Lease with the microseconds for which it has not been renewed, at
+/// least. The leader writes it, and every renewal removes it.
 pub const SILENT_US: &str = "trireme.io/silent-microseconds";
 /// The name of the leader's controller, which alone may write [`SILENT_US`].
 pub const CONTROLLER_NAME: &str = "pod-failover-controller";
@@ -25,7 +26,8 @@ pub const TAINT: &str = "trireme.io/lease-expired";
 /// With less than 15 s, a restart of the agent or the loss of one master would stop pods.
 const ALLOWED_NS: RangeInclusive<i64> = 15 * SECOND_NS..=24 * HOUR_NS;
 
-/// The time of the annotation [`WITHIN`]. The steps of a failover are fifteenths of it, counted from a renewal.
+/// The time of the annotation [`WITHIN`]. The steps of a failover are fifteenths of it, counted
+/// from a renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Failover {
     within_ms: u32,
@@ -56,8 +58,8 @@ impl Failover {
         self.fifteenths_us(9)
     }
 
-    /// The leader deletes the pod. The margin is for a node's clock that runs a tenth too slowly, and for the kill to take
-    /// effect; the rest of the time is for the start of the replacement.
+    /// The leader deletes the pod. The margin is for a node's clock that runs a tenth too slowly,
+    /// and for the kill to take effect; the rest of the time is for the start of the replacement.
     pub fn release_us(self) -> i64 {
         self.fifteenths_us(11)
     }

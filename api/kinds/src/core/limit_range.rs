@@ -1,4 +1,5 @@
-//! LimitRange: defaults and bounds for the resources of pods and claims. `api/admission` applies them.
+//! LimitRange: defaults and bounds for the resources of pods and claims. `api/admission` applies
+//! them.
 
 use std::collections::BTreeSet;
 
@@ -121,8 +122,8 @@ fn order(limit: Cursor<'_, LimitRangeItem>, findings: &mut Findings) {
         let amount = |list: Amounts| {
             if is_allowed(&limit, list) { limit.get(list).at(name) } else { Amount::absent() }
         };
-        // The smaller and the larger amount, then the path and the value of the finding. Of a default, Kubernetes shows the bound
-        // that it breaks.
+        // The smaller and the larger amount, then the path and the value of the finding. Of a
+        // default, Kubernetes shows the bound that it breaks.
         for (small, large, at, shown, message) in [
             (MIN, MAX, MIN, MIN, "min value {} is greater than max value {}"),
             (

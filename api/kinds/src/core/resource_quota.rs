@@ -1,4 +1,5 @@
-//! ResourceQuota: limits on the sum of what a namespace holds. `api/admission` counts and enforces them.
+//! ResourceQuota: limits on the sum of what a namespace holds. `api/admission` counts and enforces
+//! them.
 
 use std::collections::BTreeSet;
 

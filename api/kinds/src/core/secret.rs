@@ -36,8 +36,9 @@ const PLAIN_METADATA: [&str; 16] = [
     "remainingItemCount",
 ];
 
-/// Whether the values below a path of field names stay out of audit events and diffs. Annotations do, because kubectl, kapp and
-/// other tools keep a copy of the manifest there. So do unknown fields, such as a misspelled or misindented `stringData`.
+/// Whether the values below a path of field names stay out of audit events and diffs. Annotations
+/// do, because kubectl, kapp and other tools keep a copy of the manifest there. So do unknown
+/// fields, such as a misspelled or misindented `stringData`.
 pub fn is_confidential(path: &[&str]) -> bool {
     match path {
         ["metadata", field, ..] => !PLAIN_METADATA.contains(field),

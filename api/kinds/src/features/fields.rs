@@ -1,5 +1,5 @@
-//! Fields behind feature gates. While a gate is off its fields are dropped, unless the stored object has one of them: an
-//! update must not lose what was stored.
+//! Fields behind feature gates. While a gate is off its fields are dropped, unless the stored
+//! object has one of them: an update must not lose what was stored.
 
 use api_json::Value;
 use api_types::core::Container;

@@ -13,7 +13,8 @@ const ON_IN_TRIREME: &[Gate] = &[
     Gate::TopologyAwareWorkloadScheduling,
 ];
 
-/// The gates that the API asks for, one a line and in alphabetical order. A master warns when any other is changed.
+/// The gates that the API asks for, one a line and in alphabetical order. A master warns when any
+/// other is changed.
 const EFFECTIVE: &[Gate] = &[
     // Fields of pods, workloads and volumes.
     Gate::AtomicWriteVolumeUserFields,
@@ -77,7 +78,8 @@ const EFFECTIVE: &[Gate] = &[
     Gate::KubeletInUserNamespace,
 ];
 
-/// Which feature gates are on. The default is Trireme's: kube-apiserver's, and the few features that Trireme always has.
+/// Which feature gates are on. The default is Trireme's: kube-apiserver's, and the few features
+/// that Trireme always has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureGates([bool; SPECS.len()]);
 
@@ -105,10 +107,12 @@ impl FeatureGates {
         self
     }
 
-    /// Applies `A=true,B=false`. Returns the names of the gates that it changed by name, and that have no effect here.
+    /// Applies `A=true,B=false`. Returns the names of the gates that it changed by name, and that
+    /// have no effect here.
     ///
     /// # Errors
-    /// In kube-apiserver's words: an unknown or locked gate, a value that is no boolean, a dependency that is off.
+    /// In kube-apiserver's words: an unknown or locked gate, a value that is no boolean, a
+    /// dependency that is off.
     pub fn set(&mut self, list: &str) -> Result<Vec<&'static str>, String> {
         let mut wanted = BTreeMap::new();
         for (name, value) in pairs(list) {

@@ -39,7 +39,8 @@ const KNOWN: &[(&str, &[&str])] = &[
 /// Keys that stand for many versions.
 const WILDCARDS: [&str; 4] = ["api/all", "api/ga", "api/beta", "api/alpha"];
 
-/// Which built-in versions and resources are served. The default is Trireme's: all that it has, except alpha versions.
+/// Which built-in versions and resources are served. The default is Trireme's: all that it has,
+/// except alpha versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RuntimeConfig {
     /// Whether beta versions are served unless a key says otherwise.
@@ -60,7 +61,8 @@ impl RuntimeConfig {
         Self { serves_beta: false, ..Self::default() }
     }
 
-    /// Applies `api/beta=true,batch/v1/cronjobs=false`. Returns the keys that turn on a version which Trireme lacks.
+    /// Applies `api/beta=true,batch/v1/cronjobs=false`. Returns the keys that turn on a version
+    /// which Trireme lacks.
     ///
     /// # Errors
     /// In kube-apiserver's words: an unknown group or version, a value that is no boolean.
@@ -75,7 +77,8 @@ impl RuntimeConfig {
                 );
                 continue;
             }
-            // As in kube-apiserver, a key that names a resource of the core group in these forms stands for the whole group.
+            // As in kube-apiserver, a key that names a resource of the core group in these forms
+            // stands for the whole group.
             let is_core = key.strip_prefix("api/").unwrap_or(key).split('/').next() == Some("v1");
             let key = if is_core { "/v1" } else { key };
             let (group, version) = group_version(key)?;
@@ -93,7 +96,8 @@ impl RuntimeConfig {
         Ok(without_effect)
     }
 
-    /// Whether clients are served a built-in kind. The most specific key decides; a kind may also need its gate.
+    /// Whether clients are served a built-in kind. The most specific key decides; a kind may also
+    /// need its gate.
     pub fn serves(&self, kind: &Kind, gates: &FeatureGates) -> bool {
         self.serves_resource(kind.group, kind.version, kind.plural)
             && gate_of(kind).is_none_or(|gate| gates.enabled(gate))

@@ -1,4 +1,5 @@
-//! PriorityLevelConfiguration: a share of the server's concurrency, and what happens to requests beyond it.
+//! PriorityLevelConfiguration: a share of the server's concurrency, and what happens to requests
+//! beyond it.
 
 use api_json::Value;
 use api_types::flowcontrol::{

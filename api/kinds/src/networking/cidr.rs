@@ -86,7 +86,8 @@ pub const DEFAULT_POD_RANGE: IpNet = IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(
 /// The Services' range unless `--service-cluster-ip-range` names another.
 pub const DEFAULT_SERVICE_RANGE: IpNet =
     IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 96, 0, 0)), 16);
-/// The annotation of the ServiceCIDR `kubernetes` that holds the pods' ranges, so that every leader uses the same.
+/// The annotation of the ServiceCIDR `kubernetes` that holds the pods' ranges, so that every leader
+/// uses the same.
 pub const POD_RANGES_ANNOTATION: &str = "trireme.io/cluster-cidr";
 /// The condition of a Service whose load balancer's address a node announces by ARP.
 pub const ANNOUNCED_CONDITION: &str = "trireme.io/Announced";

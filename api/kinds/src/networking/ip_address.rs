@@ -1,5 +1,5 @@
-//! IPAddress (networking.k8s.io/v1, KEP-1880): the allocation of one Service address, so that no two Services have the
-//! same.
+//! IPAddress (networking.k8s.io/v1, KEP-1880): the allocation of one Service address, so that no
+//! two Services have the same.
 
 use api_json::Value;
 use api_types::View;

@@ -1,5 +1,5 @@
-//! The annotations of pods and templates that Kubernetes interprets: mirror pods, the cost of a deletion, and the older forms of
-//! tolerations, seccomp and AppArmor profiles.
+//! The annotations of pods and templates that Kubernetes interprets: mirror pods, the cost of a
+//! deletion, and the older forms of tolerations, seccomp and AppArmor profiles.
 
 use std::collections::BTreeSet;
 
@@ -223,7 +223,8 @@ pub(super) fn warn_of_app_armor(
     }
 }
 
-/// Copies the AppArmor annotations of a new pod to the fields of its containers, which are what a node reads.
+/// Copies the AppArmor annotations of a new pod to the fields of its containers, which are what a
+/// node reads.
 pub(super) fn migrate_app_armor(pod: &mut Pod) {
     if pod.metadata().annotations().is_empty() || pod.spec().os().name() == "windows" {
         return;

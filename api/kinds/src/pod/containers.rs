@@ -121,7 +121,8 @@ pub(super) fn validate_ephemeral(
     }
 }
 
-/// The image of a pod's container has no spaces around it. That of a template may: a controller may replace it.
+/// The image of a pod's container has no spaces around it. That of a template may: a controller may
+/// replace it.
 pub(super) fn trimmed_image(container: Cursor<'_, Container>, findings: &mut Findings) {
     let image = container.field(Container::IMAGE);
     if image.text().trim() != image.text() {

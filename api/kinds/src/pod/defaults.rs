@@ -1,4 +1,5 @@
-//! Defaults of a pod's spec (Kubernetes' `SetDefaults_PodSpec` and those of containers, probes and volumes).
+//! Defaults of a pod's spec (Kubernetes' `SetDefaults_PodSpec` and those of containers, probes and
+//! volumes).
 
 use api_json::Value;
 use api_types::core::{
@@ -34,7 +35,8 @@ pub(super) fn pod(pod: &mut Value) {
     let host_network = spec.host_network() == Some(true);
     for list in CONTAINER_LISTS {
         for container in spec.each_mut(list) {
-            // What is limited and not requested is requested at its limit. In pods only, not in templates.
+            // What is limited and not requested is requested at its limit. In pods only, not in
+            // templates.
             default_amounts(
                 container.resources_mut(),
                 ResourceRequirements::REQUESTS,

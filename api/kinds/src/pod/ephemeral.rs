@@ -1,5 +1,5 @@
-//! Ephemeral containers (`pods/ephemeralcontainers`, KEP-277), for debugging a running pod. They can be added, not
-//! changed or removed.
+//! Ephemeral containers (`pods/ephemeralcontainers`, KEP-277), for debugging a running pod. They
+//! can be added, not changed or removed.
 
 use api_json::Value;
 use api_types::View;

@@ -7,7 +7,8 @@ use crate::findings::Findings;
 use crate::names;
 use crate::validation::Cursor;
 
-/// The containers that a pod is created with. Findings come in this order, unless a check says otherwise.
+/// The containers that a pod is created with. Findings come in this order, unless a check says
+/// otherwise.
 pub(super) const CONTAINER_LISTS: [Field<PodSpec, ListOf<Container>>; 2] =
     [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
 

@@ -1,5 +1,5 @@
-//! The fields and values of a pod that feature gates turn on. While a gate is off its fields are dropped and its values are refused,
-//! unless the stored object uses them already.
+//! The fields and values of a pod that feature gates turn on. While a gate is off its fields are
+//! dropped and its values are refused, unless the stored object uses them already.
 
 use api_json::Value;
 use api_types::View;

@@ -1,4 +1,5 @@
-//! Image references, `[registry/]path[:tag][@digest]`, as far as the default pull policy depends on them.
+//! Image references, `[registry/]path[:tag][@digest]`, as far as the default pull policy depends on
+//! them.
 
 use api_types::core::PullPolicy;
 

@@ -183,7 +183,8 @@ fn prepare_create(pod: &mut Value) {
     pod.set_status(status);
 }
 
-/// How long a pod has to end: its own grace; none before it has a node, and none when it has ended already.
+/// How long a pod has to end: its own grace; none before it has a node, and none when it has ended
+/// already.
 fn grace_period_s(pod: &Pod) -> i64 {
     if pod.spec().node_name().is_empty() || status::has_ended(pod.status()) {
         return 0;

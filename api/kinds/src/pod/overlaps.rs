@@ -11,7 +11,8 @@ use crate::findings::quoted;
 use crate::path::shown_key;
 use crate::warnings::Warnings;
 
-/// Overlaps of one volume that are looked for: more than a response shows. A thousand files can have half a million.
+/// Overlaps of one volume that are looked for: more than a response shows. A thousand files can
+/// have half a million.
 const PAIRS_MAX: usize = 100;
 
 /// A file of a volume, and where it comes from when that is not plain.
@@ -20,7 +21,8 @@ struct File<'a> {
     source: Source<'a>,
 }
 
-/// Where files come from. Text is made of it only for a warning: nearly every pod has a projected volume.
+/// Where files come from. Text is made of it only for a warning: nearly every pod has a projected
+/// volume.
 #[derive(Clone, Copy)]
 enum Source<'a> {
     Plain(&'static str),
@@ -92,7 +94,8 @@ pub(super) fn of_volumes(volumes: &[Volume], warnings: &mut Warnings) {
 }
 
 fn report(volume: &str, what: Source<'_>, files: Vec<File<'_>>, warnings: &mut Warnings) {
-    // With `/` as the lowest character, a path is followed at once by those that are the same or lie below it.
+    // With `/` as the lowest character, a path is followed at once by those that are the same or
+    // lie below it.
     let mut sorted: Vec<usize> =
         (0..files.len()).filter(|index| !files[*index].path.is_empty()).collect();
     sorted.sort_by(|a, b| files[*a].path.split('/').cmp(files[*b].path.split('/')));

@@ -80,7 +80,8 @@ pub(super) fn lifecycle(
     }
 }
 
-/// Whether a probe or a hook has an action. It must have exactly one, and only the first is looked into.
+/// Whether a probe or a hook has an action. It must have exactly one, and only the first is looked
+/// into.
 struct Actions {
     any: bool,
 }

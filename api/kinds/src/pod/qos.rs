@@ -11,8 +11,9 @@ pub fn class(spec: &Value) -> &'static str {
     class_of(PodSpec::of(spec)).as_str()
 }
 
-/// `Guaranteed` when every container limits cpu and memory to what it requests; `BestEffort` when none asks for either;
-/// else `Burstable`. Resources of the pod as a whole, if there are any, count alone.
+/// `Guaranteed` when every container limits cpu and memory to what it requests; `BestEffort` when
+/// none asks for either; else `Burstable`. Resources of the pod as a whole, if there are any, count
+/// alone.
 pub(super) fn class_of(spec: &PodSpec) -> PodQOSClass {
     let (mut any, mut all_equal) = (false, true);
     let mut judge = |resources: &ResourceRequirements| {

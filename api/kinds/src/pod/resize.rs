@@ -18,7 +18,8 @@ use crate::validation::{Cursor, findings_of};
 /// The rules of the subresource.
 pub const RESIZE: PartialUpdate = PartialUpdate { prepare, validate };
 
-/// Takes resources and resize policies. Other containers than the old ones are left for validation to refuse.
+/// Takes resources and resize policies. Other containers than the old ones are left for validation
+/// to refuse.
 fn prepare(new: &mut Value, old: &Value) {
     keep_status(new, old);
     keep_metadata(new, old);
@@ -129,7 +130,8 @@ fn changes_container(new: Cursor<'_, Container>, old: &Container, findings: &mut
         || !same(new.resize_policy().json(), old.resize_policy().json())
 }
 
-/// Refuses the removal of a resource. Returns whether anything but the processor and memory changes.
+/// Refuses the removal of a resource. Returns whether anything but the processor and memory
+/// changes.
 fn changes_others(
     new: Cursor<'_, ResourceRequirements>,
     old: &ResourceRequirements,

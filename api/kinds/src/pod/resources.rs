@@ -18,8 +18,9 @@ pub(super) fn has_pod_level(spec: &PodSpec) -> bool {
     !spec.resources().limits().is_empty() || !spec.resources().requests().is_empty()
 }
 
-/// Completes the resources of a pod as a whole. It requests what its containers request together, or else its limit. It is
-/// limited to what they are limited to together: for huge pages, and for what every container limits.
+/// Completes the resources of a pod as a whole. It requests what its containers request together,
+/// or else its limit. It is limited to what they are limited to together: for huge pages, and for
+/// what every container limits.
 pub(super) fn default_pod(spec: &mut PodSpec) {
     if !has_pod_level(spec) {
         return;
@@ -314,7 +315,8 @@ pub(super) fn claims(
     }
 }
 
-/// Findings about the claims that a container uses: each is one of the pod's, and is used whole or by single requests.
+/// Findings about the claims that a container uses: each is one of the pod's, and is used whole or
+/// by single requests.
 pub(super) fn used_claims(
     resources: Cursor<'_, ResourceRequirements>,
     known: &BTreeSet<&str>,

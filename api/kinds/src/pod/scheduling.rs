@@ -90,7 +90,8 @@ fn label_keys(keys: Cursor<'_, ListOf<String>>, selector: &LabelSelector, findin
     keys.items().for_each(|key| key.name(names::qualified_name, findings));
 }
 
-/// A key of `matchLabelKeys` may be in the selector once, for the API merges it in. Findings name the key by its index at `owner`.
+/// A key of `matchLabelKeys` may be in the selector once, for the API merges it in. Findings name
+/// the key by its index at `owner`.
 fn selected_twice(
     keys: &ListOf<String>,
     selector: &LabelSelector,
@@ -253,7 +254,8 @@ pub(super) fn gates(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     }
 }
 
-/// At create, keys whose values are to be the pod's own become part of the selectors (KEP-3633, KEP-3243).
+/// At create, keys whose values are to be the pod's own become part of the selectors (KEP-3633,
+/// KEP-3243).
 pub(super) fn merge_label_keys(pod: &mut Pod) {
     let labels = pod.metadata().labels().clone();
     let mut merger = Merger { labels: &labels, repeats: 0 };
@@ -289,7 +291,8 @@ fn merge_terms(affinity: &mut PodAffinity, merger: &mut Merger<'_>) {
 }
 
 const LABEL_BYTES_MAX: usize = 63;
-/// Repeated keys that are merged in a pod. Each makes a requirement that is many times larger than the key.
+/// Repeated keys that are merged in a pod. Each makes a requirement that is many times larger than
+/// the key.
 const REPEATS_MAX: usize = 1000;
 
 /// Merges the labels of one pod into its selectors.

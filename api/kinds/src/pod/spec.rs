@@ -17,7 +17,8 @@ use crate::meta;
 use crate::validation::{Cursor, findings_of};
 use crate::{Causes, names};
 
-/// Containers of each sort in a pod: a hundred times what pods have. Scheduler, quota and node look each one up in the status.
+/// Containers of each sort in a pod: a hundred times what pods have. Scheduler, quota and node look
+/// each one up in the status.
 pub(super) const CONTAINERS_MAX: usize = 1000;
 /// Kubernetes' limits.
 const RESPONDERS_MAX: usize = 10;
@@ -45,7 +46,8 @@ pub(super) fn validate_pod(pod: &Value) -> Causes {
     })
 }
 
-/// Further findings about a new pod. It has no ephemeral containers, and a bounded number of the others; a stored pod may have more.
+/// Further findings about a new pod. It has no ephemeral containers, and a bounded number of the
+/// others; a stored pod may have more.
 pub(super) fn validate_create(pod: &Value) -> Causes {
     findings_of::<Pod>(pod, |pod, findings| {
         let spec = pod.field(Pod::SPEC);
@@ -179,7 +181,8 @@ fn host_network(spec: Cursor<'_, PodSpec>, is_pod: bool, findings: &mut Findings
     }
 }
 
-/// A pod with its own users shares no processes, IPC or block devices with the host. For its network there is a feature gate.
+/// A pod with its own users shares no processes, IPC or block devices with the host. For its
+/// network there is a feature gate.
 fn user_namespace(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
     let shared = [(spec.host_pid(), "HostPID"), (spec.host_ipc(), "HostIPC")];
     for (is_shared, shown) in shared {

@@ -21,9 +21,9 @@ use crate::{Causes, names};
 
 const FIXED: &str = "pod updates may not change fields other than `spec.containers[*].image`,`spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
 
-/// Findings about an update of a pod: of its spec, only images, a shortened deadline, added tolerations and removed gates
-/// may change. A pod that waits behind gates may be narrowed down to fewer nodes (KEP-3838). Whom it is bound to changes
-/// through `/binding`.
+/// Findings about an update of a pod: of its spec, only images, a shortened deadline, added
+/// tolerations and removed gates may change. A pod that waits behind gates may be narrowed down to
+/// fewer nodes (KEP-3838). Whom it is bound to changes through `/binding`.
 pub(super) fn validate(new: &Value, old: &Value) -> Causes {
     findings_of::<Pod>(new, |pod, findings| {
         let metadata = pod.field(Pod::METADATA);

@@ -74,7 +74,8 @@ pub(super) fn pod(pod: &Value, old: Option<&Value>) -> Vec<String> {
     warnings.done()
 }
 
-/// Warnings about a new pod as its client sent it: the API copies AppArmor annotations to their fields.
+/// Warnings about a new pod as its client sent it: the API copies AppArmor annotations to their
+/// fields.
 pub(super) fn unprepared(pod: &Value) -> Vec<String> {
     let (mut warnings, spec) = (Warnings::default(), Pod::of(pod).spec());
     if spec.os().name() != "windows" {
@@ -242,7 +243,8 @@ fn environment(variables: Cursor<'_, ListOf<EnvVar>>, warnings: &mut Warnings) {
 
 /// Ports that other containers, or the same one, have as well.
 fn ports(lists: &[Cursor<'_, ListOf<Container>>], warnings: &mut Warnings) {
-    // By number and protocol. Ports that differ only in the host's are not warned of, so the comparisons have a bound too.
+    // By number and protocol. Ports that differ only in the host's are not warned of, so the
+    // comparisons have a bound too.
     const COMPARED_MAX: usize = 64;
     let mut seen: BTreeMap<(i64, &str), Vec<(&ContainerPort, &str)>> = BTreeMap::new();
     let mut all: Vec<(&ContainerPort, String)> = Vec::new();

@@ -1,4 +1,5 @@
-//! The status of a ResourceClaim: its allocation, its consumers, and what drivers report about its devices.
+//! The status of a ResourceClaim: its allocation, its consumers, and what drivers report about its
+//! devices.
 
 use std::collections::BTreeSet;
 
@@ -38,7 +39,8 @@ pub(super) fn set_defaults(claim: &mut ResourceClaim) {
     }
 }
 
-/// The reports about devices go with their allocation, for the scheduler that deallocates may not know them.
+/// The reports about devices go with their allocation, for the scheduler that deallocates may not
+/// know them.
 pub(super) fn prepare(new: &mut Value, old: &Value) {
     take_status_alone(new, old);
     let Some(status) = ResourceClaim::of_mut(new).get_mut(ResourceClaim::STATUS) else { return };

@@ -63,7 +63,8 @@ pub(super) fn validate(device: Cursor<'_, Device>, selects_nodes: bool, findings
     );
 }
 
-/// A slice or a device names its nodes in exactly one of these fields. A slice has one more, and its selector only one term.
+/// A slice or a device names its nodes in exactly one of these fields. A slice has one more, and
+/// its selector only one term.
 pub(super) fn validate_nodes<T>(
     owner: Cursor<'_, T>,
     choices: &[Field<T, Value>],

@@ -1,4 +1,5 @@
-//! resource.k8s.io/v1: dynamic resource allocation. All limits in these modules are Kubernetes' own.
+//! resource.k8s.io/v1: dynamic resource allocation. All limits in these modules are Kubernetes'
+//! own.
 
 mod capacity;
 pub mod claim;

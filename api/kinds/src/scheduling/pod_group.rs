@@ -93,7 +93,8 @@ pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     spec.field(Spec::PREEMPTION_POLICY).known(findings);
 }
 
-/// Findings about a change of the spec of a group, or of its template. Only the size of its gang can change.
+/// Findings about a change of the spec of a group, or of its template. Only the size of its gang
+/// can change.
 pub(super) fn validate_change(spec: Cursor<'_, Spec>, old: &Spec, findings: &mut Findings) {
     spec.immutable_unshown(Spec::PARENT_COMPOSITE_POD_GROUP_NAME, old, findings);
     spec.immutable_unshown(Spec::WORKLOAD_REF, old, findings);

@@ -1,4 +1,5 @@
-//! PodGroup and Workload in scheduling.k8s.io/v1alpha3, which is served on request. They have the fields of v1beta1.
+//! PodGroup and Workload in scheduling.k8s.io/v1alpha3, which is served on request. They have the
+//! fields of v1beta1.
 
 use api_json::Value;
 use api_types::View;

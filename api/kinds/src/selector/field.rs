@@ -11,7 +11,8 @@ pub struct FieldTerm {
     pub equal: bool,
 }
 
-/// Reads `metadata.name=x,status.phase!=Running`; `\,`, `\=` and `\\` stand for what follows the backslash.
+/// Reads `metadata.name=x,status.phase!=Running`; `\,`, `\=` and `\\` stand for what follows the
+/// backslash.
 ///
 /// # Errors
 /// With the message of Kubernetes' parser.

@@ -100,8 +100,8 @@ impl Selector {
         parse::parse(text)
     }
 
-    /// A map of labels that must all be there (the selector of a Service). None of them selects everything: a Service
-    /// without a selector selects nothing, which is for the caller to know.
+    /// A map of labels that must all be there (the selector of a Service). None of them selects
+    /// everything: a Service without a selector selects nothing, which is for the caller to know.
     pub fn from_map(labels: &Value) -> Self {
         let mut requirements: Vec<Requirement> =
             MapOf::<String>::of(labels).iter().map(equals).collect();
@@ -109,8 +109,8 @@ impl Selector {
         Self(requirements)
     }
 
-    /// A `metav1.LabelSelector`. An absent one selects nothing, an empty one everything; operators that validation has not
-    /// let in never match.
+    /// A `metav1.LabelSelector`. An absent one selects nothing, an empty one everything; operators
+    /// that validation has not let in never match.
     pub fn from_object(selector: &Value) -> Self {
         if !selector.is_object() {
             return Self::nothing();

@@ -1,4 +1,5 @@
-//! Node selectors as they are matched: by the scheduler, and by a node for what was given to it without the scheduler.
+//! Node selectors as they are matched: by the scheduler, and by a node for what was given to it
+//! without the scheduler.
 
 use std::collections::BTreeSet;
 
@@ -77,7 +78,8 @@ impl NodeSelector {
         self.0.as_ref().is_none_or(|terms| terms.iter().any(|term| term.matches(node)))
     }
 
-    /// The only nodes that can match, if every term names some: so it is for the pods of a DaemonSet.
+    /// The only nodes that can match, if every term names some: so it is for the pods of a
+    /// DaemonSet.
     pub fn names(&self) -> Option<BTreeSet<&str>> {
         let lists: Option<Vec<_>> = self.0.as_ref()?.iter().map(NodeTerm::names).collect();
         Some(lists?.into_iter().flatten().map(String::as_str).collect())

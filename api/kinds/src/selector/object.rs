@@ -50,7 +50,8 @@ pub(crate) fn validate_key_and_values(
         .for_each(|value| value.name(names::label_value, findings));
 }
 
-/// A selector as tables print it (`metav1.FormatLabelSelector`): `<none>` when it selects everything.
+/// A selector as tables print it (`metav1.FormatLabelSelector`): `<none>` when it selects
+/// everything.
 pub fn format(selector: &Value) -> String {
     match Selector::from_object(selector) {
         _ if !selector.is_object() => "<none>".to_owned(),

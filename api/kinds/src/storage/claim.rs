@@ -241,7 +241,8 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
     })
 }
 
-/// Whether an update gives the field the class that the annotation named. The annotation may go then.
+/// Whether an update gives the field the class that the annotation named. The annotation may go
+/// then.
 fn moves_class_to_field(new: &Claim, old: &Claim) -> bool {
     old.metadata().annotations().get(OLD_CLASS).is_some_and(|class| {
         !old.spec().has(Spec::STORAGE_CLASS_NAME)

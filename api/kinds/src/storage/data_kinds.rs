@@ -1,4 +1,5 @@
-//! The kinds that hold data: deleting such an object can destroy bytes that no backup of the cluster has.
+//! The kinds that hold data: deleting such an object can destroy bytes that no backup of the
+//! cluster has.
 //!
 //! Undo and the pruning of manifests delete neither these objects nor their owners.
 

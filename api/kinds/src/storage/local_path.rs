@@ -14,7 +14,8 @@ pub fn is_provisioned(volume: &PersistentVolume) -> bool {
     volume.metadata().annotations().get("pv.kubernetes.io/provisioned-by") == Some(PROVISIONER)
 }
 
-/// Whether a pod has run with a volume. `None` for a volume of 0.3.0 or earlier that no pod has used since the upgrade.
+/// Whether a pod has run with a volume. `None` for a volume of 0.3.0 or earlier that no pod has
+/// used since the upgrade.
 pub fn was_mounted(volume: &PersistentVolume) -> Option<bool> {
     volume.metadata().annotations().get(MOUNTED)?.parse().ok()
 }

@@ -1,7 +1,7 @@
 //! Defaults and validation of the in-tree volume sources that pods and PersistentVolumes share.
 //!
-//! The two have different types for several sources. These have the same fields, except for the namespace of a Secret, so a
-//! function takes one of the types and serves both.
+//! The two have different types for several sources. These have the same fields, except for the
+//! namespace of a Secret, so a function takes one of the types and serves both.
 
 use api_json::Value;
 use api_types::core::{
@@ -41,7 +41,8 @@ const UNIT_MAX: i64 = 255;
 const INTERFACE_BYTES_MAX: usize = 64;
 const TENANT_BYTES_MAX: usize = 64;
 
-/// Fills in what these sources leave out. The spec of a PersistentVolume has them under the same names.
+/// Fills in what these sources leave out. The spec of a PersistentVolume has them under the same
+/// names.
 pub(crate) fn set_defaults(volume: &mut Volume) {
     if let Some(path) = volume.get_mut(Volume::HOST_PATH) {
         path.set_default(HostPath::TYPE, HostPathType::Unset);
@@ -66,8 +67,8 @@ pub(crate) fn set_defaults(volume: &mut Volume) {
     }
 }
 
-/// There must be exactly one source. Checks the first, and returns its name. Kubernetes lets the `tolerated` one stand beside
-/// another.
+/// There must be exactly one source. Checks the first, and returns its name. Kubernetes lets the
+/// `tolerated` one stand beside another.
 pub(crate) fn validate_one<S>(
     owner: Cursor<'_, S>,
     sources: &[Source<S>],
@@ -174,7 +175,8 @@ fn iscsi_with(unknown_format: &str, source: Cursor<'_, Iscsi>, findings: &mut Fi
     }
 }
 
-/// Whether a name is valid in the format that it starts with (RFC 3720, RFC 3980); `None` if it starts with none.
+/// Whether a name is valid in the format that it starts with (RFC 3720, RFC 3980); `None` if it
+/// starts with none.
 fn is_iscsi_name(name: &str) -> Option<bool> {
     let (format, rest) = name.split_at_checked(3)?;
     let is_identifier = |length: usize| {
@@ -200,7 +202,8 @@ fn is_iscsi_name(name: &str) -> Option<bool> {
     }
 }
 
-/// What is wrong with the interface that a node makes for an iSCSI volume with an initiator of its own.
+/// What is wrong with the interface that a node makes for an iSCSI volume with an initiator of its
+/// own.
 pub(crate) fn iscsi_interface_fault(source: &Iscsi, volume_name: &str) -> Option<&'static str> {
     let bytes = volume_name.len() + 1 + source.target_portal().len();
     (source.has(Iscsi::INITIATOR_NAME) && bytes > INTERFACE_BYTES_MAX).then_some(

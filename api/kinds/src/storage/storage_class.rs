@@ -70,7 +70,8 @@ fn is_marked_default(class: &ObjectMeta) -> bool {
     IS_DEFAULT.iter().any(|mark| class.annotations().at(mark) == "true")
 }
 
-/// The name of the default class that is in effect: the newest marked one, and of equally new ones the first.
+/// The name of the default class that is in effect: the newest marked one, and of equally new ones
+/// the first.
 pub fn effective_default(classes: impl Iterator<Item = StorageClass>) -> Option<String> {
     let marked = classes.filter(|class| is_marked_default(class.metadata()));
     let newest = marked.min_by_key(|class| Reverse(class.metadata().creation_timestamp().us()))?;

@@ -1,4 +1,5 @@
-//! StorageVersionMigration (storagemigration.k8s.io/v1): a request to write every object of a resource anew.
+//! StorageVersionMigration (storagemigration.k8s.io/v1): a request to write every object of a
+//! resource anew.
 
 use api_json::Value;
 use api_types::View;

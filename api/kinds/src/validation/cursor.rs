@@ -1,7 +1,8 @@
-//! A typed cursor: a value together with its path, so that a check names a field once and the compiler checks it.
+//! A typed cursor: a value together with its path, so that a check names a field once and the
+//! compiler checks it.
 //!
-//! A cursor dereferences to its view. The generic methods are thin; the work is done by functions of an untyped cursor,
-//! which are compiled once.
+//! A cursor dereferences to its view. The generic methods are thin; the work is done by functions
+//! of an untyped cursor, which are compiled once.
 
 use std::collections::BTreeSet;
 use std::marker::PhantomData;
@@ -163,7 +164,8 @@ impl<'a, T> Cursor<'a, T> {
     }
 }
 
-/// An enum. Findings list its values in the order of the alphabet; for another order there is [`Cursor::one_of`].
+/// An enum. Findings list its values in the order of the alphabet; for another order there is
+/// [`Cursor::one_of`].
 impl<E: Enum> Cursor<'_, E> {
     /// If it is set, it must be a value of the enum.
     #[inline(always)]

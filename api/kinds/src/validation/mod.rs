@@ -34,7 +34,8 @@ pub(crate) fn driver_name(name: Cursor<'_, String>, findings: &mut Findings) {
     name.required_name(|name| names::dns1123_subdomain(&name.to_lowercase()), findings);
 }
 
-/// The Service behind a webhook or an aggregated API. The references of other groups have the same fields: cast them.
+/// The Service behind a webhook or an aggregated API. The references of other groups have the same
+/// fields: cast them.
 pub(crate) fn service_reference(service: Cursor<'_, ServiceReference>, findings: &mut Findings) {
     service.field(ServiceReference::NAME).require("", findings);
     service.field(ServiceReference::NAMESPACE).require("", findings);

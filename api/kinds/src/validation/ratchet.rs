@@ -1,7 +1,8 @@
 //! Validation ratcheting: an update is not refused for a fault that the stored object has already.
 //!
-//! Rules get stricter from release to release. Without ratcheting, an object that an earlier release stored could not get a
-//! status or lose its finalizers. An update may keep or fix a fault, but may not add one or change the faulty value.
+//! Rules get stricter from release to release. Without ratcheting, an object that an earlier
+//! release stored could not get a status or lose its finalizers. An update may keep or fix a fault,
+//! but may not add one or change the faulty value.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -12,7 +13,8 @@ use api_types::meta::PartialObjectMetadata;
 use crate::findings::is_truncated;
 use crate::{Cause, Causes, Reason};
 
-/// The findings of `check` about `new` that it does not have about `old`. A valid update is checked only once.
+/// The findings of `check` about `new` that it does not have about `old`. A valid update is checked
+/// only once.
 pub fn new_causes(new: &Value, old: &Value, check: &mut dyn FnMut(&Value) -> Causes) -> Causes {
     let mut causes = check(new);
     if causes.is_empty() {
@@ -47,8 +49,9 @@ fn differs_only_in_metadata(new: &Value, old: &Value) -> bool {
     content(new) == content(old)
 }
 
-/// What identifies a finding: its message, its path without positions in lists, and the value if the message may hide it. A
-/// string is borrowed, for one of megabytes may have hundreds of findings.
+/// What identifies a finding: its message, its path without positions in lists, and the value if
+/// the message may hide it. A string is borrowed, for one of megabytes may have hundreds of
+/// findings.
 fn fault<'a>(cause: &Cause, object: &'a Value) -> (String, String, Cow<'a, str>) {
     let (mut value, mut place, mut rest) = (object, String::new(), cause.field.as_str());
     while !rest.is_empty() {
@@ -67,7 +70,8 @@ fn fault<'a>(cause: &Cause, object: &'a Value) -> (String, String, Cow<'a, str>)
             }
         }
     }
-    // A finding about one entry of a map, or one rule of a struct, has the path of the whole. The rest of the whole may change.
+    // A finding about one entry of a map, or one rule of a struct, has the path of the whole. The
+    // rest of the whole may change.
     let is_whole = (value.is_object() || value.is_array())
         && !matches!(cause.reason, Reason::TooLong | Reason::TooMany);
     let shown = if is_whole { Some("") } else { value.as_str() };

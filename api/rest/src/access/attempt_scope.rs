@@ -15,14 +15,16 @@ use crate::{Api, Identity, custom};
 /// The body is kept for a second attempt, and counts twice against the tenant's allowance.
 const BODY_BYTES_MAX: u64 = 64 << 10;
 
-/// Returns `None` for a request that must pass the read barrier. Call it before anything is looked up for the request.
+/// Returns `None` for a request that must pass the read barrier. Call it before anything is looked
+/// up for the request.
 pub(super) fn begin(
     api: &Api,
     path: &str,
     attributes: Attributes<'_>,
     request: &Request,
 ) -> Option<FirstAttempt> {
-    // A member that may be cut off proposes nothing, so that its clients know that nothing was written.
+    // A member that may be cut off proposes nothing, so that its clients know that nothing was
+    // written.
     let is_possible = is_suitable(attributes, request)
         && !api.config.admission_settings.has_side_effects()
         && (api.config.all_know_premises)()
@@ -33,7 +35,8 @@ pub(super) fn begin(
     let resource = Resource::parse(path)?;
     let snapshot = api.store.snapshot();
     let (kind, versions) = match resource.kind() {
-        // Services and Nodes have commands without a premise, and kinds without watches are not stored.
+        // Services and Nodes have commands without a premise, and kinds without watches are not
+        // stored.
         Some(kind) if kind.is(&SERVICE) || !kind.namespaced() || !kind.verbs.contains(&"watch") => {
             return None;
         }

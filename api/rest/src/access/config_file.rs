@@ -5,7 +5,8 @@ use api_kinds::path::{remove, text};
 use api_schema::yaml::with_line;
 use serde::de::DeserializeOwned;
 
-/// Reads a file of a kind, in any version of an API group. What `validate` finds begins with the path of a field.
+/// Reads a file of a kind, in any version of an API group. What `validate` finds begins with the
+/// path of a field.
 pub(crate) fn parse<T: DeserializeOwned>(
     bytes: &[u8],
     (group, kind): (&str, &str),
@@ -16,7 +17,8 @@ pub(crate) fn parse<T: DeserializeOwned>(
     })
 }
 
-/// Hands the document of a file to `build`, and puts the line in front of a fault that begins with the path of a field.
+/// Hands the document of a file to `build`, and puts the line in front of a fault that begins with
+/// the path of a field.
 pub(crate) fn read<T>(
     bytes: &[u8],
     build: impl FnOnce(Value) -> Result<T, String>,
@@ -25,7 +27,8 @@ pub(crate) fn read<T>(
     build(file).map_err(|fault| with_line(bytes, &fault))
 }
 
-/// The settings in a document of one of these API groups and kinds. Without any, the document needs no kind.
+/// The settings in a document of one of these API groups and kinds. Without any, the document needs
+/// no kind.
 pub(crate) fn of_kind<T: DeserializeOwned>(
     mut document: Value,
     kinds: &[(&str, &str)],
@@ -44,7 +47,8 @@ pub(crate) fn of_kind<T: DeserializeOwned>(
     api_json::from_settings(&document)
 }
 
-/// In Go an empty string is a field that is not set, and templates write many. Only `prefix` tells the two apart.
+/// In Go an empty string is a field that is not set, and templates write many. Only `prefix` tells
+/// the two apart.
 fn drop_empty_strings(value: &mut Value) {
     match value {
         Value::Object(fields) => fields.retain(|name, value| {

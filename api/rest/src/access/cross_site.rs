@@ -1,7 +1,8 @@
 //! Protection against cross-site request forgery.
 //!
-//! A browser shows its client certificate whichever page makes the request, and `kubectl proxy` adds credentials to every
-//! request. Another site's page cannot read an answer, but it could write, and it could open a WebSocket.
+//! A browser shows its client certificate whichever page makes the request, and `kubectl proxy`
+//! adds credentials to every request. Another site's page cannot read an answer, but it could
+//! write, and it could open a WebSocket.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -14,7 +15,8 @@ use crate::request::header::text;
 
 /// Pages cannot set headers that begin with `Sec-`.
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
-/// The host that the browser has asked a proxy for. Another site's page may not send headers of its own.
+/// The host that the browser has asked a proxy for. Another site's page may not send headers of its
+/// own.
 const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 
 /// The refusal of a write or an upgrade which another origin's page has made.
@@ -49,7 +51,8 @@ fn is_forged(request: &Request) -> bool {
     let is_own = own
         .into_iter()
         .any(|own| without_default_port(own) == without_default_port(origin.as_str()));
-    // WebSocket libraries demand an origin, and programs such as Kubernetes' own tests make up `http://localhost`.
+    // WebSocket libraries demand an origin, and programs such as Kubernetes' own tests make up
+    // `http://localhost`.
     let is_program = is_upgrade
         && !text(headers, USER_AGENT).starts_with("Mozilla/")
         && matches!(origin.host(), "localhost" | "127.0.0.1" | "[::1]");

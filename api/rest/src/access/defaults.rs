@@ -1,4 +1,5 @@
-//! Stores the default roles, bindings, FlowSchemas and priority levels, as kube-apiserver does at its start.
+//! Stores the default roles, bindings, FlowSchemas and priority levels, as kube-apiserver does at
+//! its start.
 
 use api_json::Value;
 use api_kinds::path::text;
@@ -16,7 +17,8 @@ use crate::{Api, Status};
 /// The key prefixes whose changes call for [`keep_flow_control`].
 pub(crate) const KEPT: [&str; 1] = ["/registry/flowcontrol.apiserver.k8s.io/"];
 
-/// Enough to share log entries. Each write on its way holds memory that an idle master has no other use for.
+/// Enough to share log entries. Each write on its way holds memory that an idle master has no other
+/// use for.
 const WRITES_MAX: usize = 16;
 
 /// What a stored object is to become, given its default; `None` when it stays.

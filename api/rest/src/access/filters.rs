@@ -1,5 +1,6 @@
-//! The filters that every request passes before it is routed, in kube-apiserver's order: authentication, audit,
-//! impersonation, flow control, authorization. The tenant's allowance comes before flow control.
+//! The filters that every request passes before it is routed, in kube-apiserver's order:
+//! authentication, audit, impersonation, flow control, authorization. The tenant's allowance comes
+//! before flow control.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -156,7 +157,8 @@ impl Filters<'_> {
         if self.path != HISTORY_PATH {
             authorize(self.api, &identity, self.attributes, connects, &mut self.barrier).await?;
         }
-        // What a node may write without a barrier are its heartbeats and reports, which must not wait.
+        // What a node may write without a barrier are its heartbeats and reports, which must not
+        // wait.
         if self.attributes.is_write() && identity.node().is_none() {
             self.barrier
                 .before_admitting(self.api)
@@ -196,7 +198,8 @@ impl Filters<'_> {
     }
 }
 
-/// What a request's head takes in memory. Selectors are kept as text and parsed, in tokens of some tens of bytes.
+/// What a request's head takes in memory. Selectors are kept as text and parsed, in tokens of some
+/// tens of bytes.
 fn head_footprint(request: &Request) -> usize {
     const QUERY_EXPANSION: usize = 16;
     let headers: usize = request.headers().values().map(http::HeaderValue::len).sum();
@@ -233,8 +236,8 @@ fn barrier(api: &Api, info: &RequestInfo<'_>, query: &str) -> ReadBarrier {
     ReadBarrier::new(freshness, Instant::now() + asked.map_or(limit, |asked| asked.min(limit)))
 }
 
-/// The identity of a client without credentials. It is asked for some (401) unless RBAC opens the request to everybody;
-/// so it cannot make a member ask the quorum or a webhook for anything else.
+/// The identity of a client without credentials. It is asked for some (401) unless RBAC opens the
+/// request to everybody; so it cannot make a member ask the quorum or a webhook for anything else.
 fn anonymous(api: &Api, path: &str, attributes: Attributes<'_>) -> Result<Identity, Status> {
     let identity = Identity::anonymous();
     let is_admitted = api.config.access.anonymous

@@ -1,6 +1,7 @@
-//! The first attempt at a tenant's write. It is authenticated, authorized and admitted on this member's state without a read barrier,
-//! and its command carries a [`Premise`]. Until a quorum has confirmed the premise, an attempt has no other effect than that command.
-//! If the premise is false, the response is dropped, and the request begins again behind the barrier.
+//! The first attempt at a tenant's write. It is authenticated, authorized and admitted on this
+//! member's state without a read barrier, and its command carries a [`Premise`]. Until a quorum has
+//! confirmed the premise, an attempt has no other effect than that command. If the premise is
+//! false, the response is dropped, and the request begins again behind the barrier.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::Status;
 use crate::authorization::Attributes;
 use crate::storage::write::WriteError;
 
-/// After a failed attempt, similar writes get none for this long: policies are changing, or a webhook must be called.
+/// After a failed attempt, similar writes get none for this long: policies are changing, or a
+/// webhook must be called.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Writes that usually meet the same webhooks.
@@ -37,7 +39,8 @@ enum State {
     Open,
     /// Its command has no outcome, and may still be applied.
     Proposed,
-    /// The premise held after the request began. From here on the request is like one that has passed the barrier.
+    /// The premise held after the request began. From here on the request is like one that has
+    /// passed the barrier.
     Confirmed,
     GivenUp,
 }
@@ -89,13 +92,15 @@ impl FirstAttempt {
         *self.state.lock() == State::Confirmed
     }
 
-    /// Ends an unconfirmed attempt before it rests on more than its premise, or has an effect. No client gets this error.
+    /// Ends an unconfirmed attempt before it rests on more than its premise, or has an effect. No
+    /// client gets this error.
     pub(crate) fn give_up(&self) -> Status {
         *self.state.lock() = State::GivenUp;
         Status::internal("the request must be admitted on a confirmed state")
     }
 
-    /// Fails if the attempt was given up, or its look-ups may have seen other policies: each takes a snapshot of its own.
+    /// Fails if the attempt was given up, or its look-ups may have seen other policies: each takes
+    /// a snapshot of its own.
     pub(crate) fn check(&self, store: &dyn Store) -> Result<(), WriteError> {
         let state = *self.state.lock();
         if state == State::GivenUp || store.snapshot().policies() != self.policies {
@@ -108,7 +113,8 @@ impl FirstAttempt {
         Premise::new(self.policies, self.versions.clone())
     }
 
-    /// Confirms an attempt that has passed [`Self::check`] by a linearizable snapshot, for a response without a write.
+    /// Confirms an attempt that has passed [`Self::check`] by a linearizable snapshot, for a
+    /// response without a write.
     pub(crate) fn confirm(&self, current: &Snapshot) -> Result<(), WriteError> {
         if !current.upholds(&self.premise()) {
             return Err(WriteError::Final(self.give_up()));

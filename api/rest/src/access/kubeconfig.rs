@@ -24,8 +24,8 @@ pub struct Webhook {
 }
 
 impl Webhook {
-    /// A server that the system's authorities vouch for, called without credentials. A call may take as long as that of an
-    /// admission webhook by default.
+    /// A server that the system's authorities vouch for, called without credentials. A call may
+    /// take as long as that of an admission webhook by default.
     pub fn new(url: &str) -> Self {
         let (credentials, timeout) = (Arc::new(Credentials::NONE), Duration::from_secs(10));
         Self {
@@ -50,7 +50,8 @@ pub struct ReviewWebhook {
     pub refused_ttl: Duration,
 }
 
-/// The users of a kubeconfig for admission webhooks. Each is named after the servers that it is shown to.
+/// The users of a kubeconfig for admission webhooks. Each is named after the servers that it is
+/// shown to.
 #[derive(Clone, Default)]
 pub struct WebhookUsers {
     /// By `hook.ns.svc`, `hook.example.com:8443`, `*.ns.svc` or `*`.
@@ -60,7 +61,8 @@ pub struct WebhookUsers {
 }
 
 impl WebhookUsers {
-    /// The user for `host:port`: by that name, then by wildcards, then both again without the port 443.
+    /// The user for `host:port`: by that name, then by wildcards, then both again without the
+    /// port 443.
     pub(crate) fn for_server(&self, authority: &str) -> Option<&Arc<dyn CredentialSource>> {
         let names = [Some(authority), authority.strip_suffix(":443")]
             .into_iter()

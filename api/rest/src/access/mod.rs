@@ -1,4 +1,5 @@
-//! Access control as a whole: its options, and the filters that join authentication, audit, flow control and authorization.
+//! Access control as a whole: its options, and the filters that join authentication, audit, flow
+//! control and authorization.
 
 mod attempt_scope;
 pub(crate) mod config_file;

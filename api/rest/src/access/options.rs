@@ -31,13 +31,15 @@ pub struct AccessOptions {
     pub audit: Option<Audit>,
     /// The concurrent requests that priority levels share; 0 turns flow control off.
     pub seats: u32,
-    /// Whether the leader stores the default roles, bindings, FlowSchemas and priority levels. Default roles and bindings
-    /// hold without that too, so simulations and tests save some 150 writes.
+    /// Whether the leader stores the default roles, bindings, FlowSchemas and priority levels.
+    /// Default roles and bindings hold without that too, so simulations and tests save some 150
+    /// writes.
     pub stores_defaults: bool,
 }
 
 impl AccessOptions {
-    /// kube-apiserver's defaults of `--max-requests-inflight` and `--max-mutating-requests-inflight`.
+    /// kube-apiserver's defaults of `--max-requests-inflight` and
+    /// `--max-mutating-requests-inflight`.
     pub const SEATS: [u32; 2] = [400, 200];
 }
 

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
 use tokio::time::Instant;
 
-/// Entries of one generation; there are two. kube-apiserver's cache of authorizations holds as many in all.
+/// Entries of one generation; there are two. kube-apiserver's cache of authorizations holds as many
+/// in all.
 const GENERATION_MAX: usize = 4096;
 
 /// SHA-256. Comparing these tells an observer of the time nothing about the secret.

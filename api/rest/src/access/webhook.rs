@@ -11,7 +11,8 @@ use crate::Api;
 use crate::dialer::DialError;
 use crate::outbound::Endpoint;
 
-/// Before the second and the third attempt: enough for a connection that was closed, or a replica that restarts.
+/// Before the second and the third attempt: enough for a connection that was closed, or a replica
+/// that restarts.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_millis(500)];
 
 /// Posts JSON, again after a failure that may pass.
@@ -40,7 +41,8 @@ fn may_pass(error: &DialError) -> bool {
     }
 }
 
-/// The status that a webhook gives a review; its field `verdict` says yes or no. Failures are not cached.
+/// The status that a webhook gives a review; its field `verdict` says yes or no. Failures are not
+/// cached.
 pub(crate) async fn review(
     api: &Api,
     (asked, cache): (&ReviewWebhook, &TtlCache<Value>),

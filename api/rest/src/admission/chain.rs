@@ -124,7 +124,8 @@ async fn is_granted(api: &Api, request: &Request<'_>, permission: &Permission) -
 struct StoredObjects<'a>(Snapshot, Option<&'a FirstAttempt>);
 
 impl StoredObjects<'_> {
-    /// A key or prefix that a plugin is about to read. The premise of a first attempt is about policies only.
+    /// A key or prefix that a plugin is about to read. The premise of a first attempt is about
+    /// policies only.
     fn key(&self, kind: &Kind, namespace: &str, name: &str) -> String {
         let key = kind.key(namespace, name);
         if let Some(attempt) = self.1.filter(|_| !raft_state::is_policy(key.as_bytes())) {

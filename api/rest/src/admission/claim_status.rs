@@ -1,5 +1,6 @@
-//! Granular authorization of a ResourceClaim's status: the right to `resourceclaims/status` is not enough. An allocation needs
-//! `resourceclaims/binding`, and the reports of a driver's devices need `resourceclaims/driver` under that driver's name.
+//! Granular authorization of a ResourceClaim's status: the right to `resourceclaims/status` is not
+//! enough. An allocation needs `resourceclaims/binding`, and the reports of a driver's devices need
+//! `resourceclaims/driver` under that driver's name.
 
 use std::collections::BTreeSet;
 
@@ -83,7 +84,8 @@ async fn refusal(
     Some(forbidden(&context.identity, wanted, &first_reason.unwrap_or_default()).message)
 }
 
-/// The drivers with a report that is added, changed or removed. The reports of a claim without an allocation are dropped.
+/// The drivers with a report that is added, changed or removed. The reports of a claim without an
+/// allocation are dropped.
 fn changed_drivers<'a>(
     new: &'a ResourceClaimStatus,
     old: &'a ResourceClaimStatus,
@@ -106,7 +108,8 @@ fn changed_drivers<'a>(
     drivers
 }
 
-/// Whether the user is a ServiceAccount whose token is bound to the one node that an allocation names.
+/// Whether the user is a ServiceAccount whose token is bound to the one node that an allocation
+/// names.
 fn runs_on_its_node(identity: &Identity, allocation: &AllocationResult) -> bool {
     let [term] = allocation.node_selector().node_selector_terms().as_slice() else { return false };
     let ([], [field]) = (term.match_expressions().as_slice(), term.match_fields().as_slice())

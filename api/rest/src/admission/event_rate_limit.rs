@@ -1,4 +1,5 @@
-//! EventRateLimit: token buckets for the writes of Events, for the whole master or by namespace, user or object.
+//! EventRateLimit: token buckets for the writes of Events, for the whole master or by namespace,
+//! user or object.
 
 use std::collections::HashMap;
 
@@ -32,7 +33,8 @@ struct Limit {
     burst: u32,
     #[serde(default)]
     cache_size: usize,
-    /// Two generations of at most `cacheSize` each: a bucket that is not used during a whole one is forgotten.
+    /// Two generations of at most `cacheSize` each: a bucket that is not used during a whole one is
+    /// forgotten.
     #[serde(skip)]
     buckets: Mutex<[HashMap<Fingerprint, Bucket>; 2]>,
 }
@@ -66,7 +68,8 @@ impl EventRateLimit {
         Ok(())
     }
 
-    /// Takes a token of each limit for the write of an Event, also where another limit refuses it. Other kinds pass.
+    /// Takes a token of each limit for the write of an Event, also where another limit refuses it.
+    /// Other kinds pass.
     pub(super) fn admit(
         &self,
         kind: &Kind,

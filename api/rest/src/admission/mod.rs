@@ -1,7 +1,7 @@
 //! Admission: what may change or refuse a request between authorization and storage.
 //!
-//! A write goes through [`mutate`], the validation of its kind, [`refuse_invalid`], [`validate`] and [`put`], which charges quotas. The built-in
-//! plugins are in `api/admission`.
+//! A write goes through [`mutate`], the validation of its kind, [`refuse_invalid`], [`validate`]
+//! and [`put`], which charges quotas. The built-in plugins are in `api/admission`.
 
 mod chain;
 mod claim_status;
@@ -38,7 +38,8 @@ pub(crate) async fn mutate(
     mutate_new(api, request, object, &mut None).await
 }
 
-/// As [`mutate`], for an object whose managedFields are beside it, as JSON. They move into it if a webhook or policy may look.
+/// As [`mutate`], for an object whose managedFields are beside it, as JSON. They move into it if a
+/// webhook or policy may look.
 pub(crate) async fn mutate_new(
     api: &Api,
     request: &Request<'_>,
@@ -55,7 +56,8 @@ pub(crate) async fn mutate_new(
             "admission control is denying all modifications",
         ));
     }
-    // After all mutations, so that it sees the final images; before validation, for it may annotate the pod.
+    // After all mutations, so that it sees the final images; before validation, for it may annotate
+    // the pod.
     if let Some(policy) = &api.config.admission_settings.image_policy {
         Box::pin(image_policy::review(api, policy, request, object)).await?;
     }
@@ -63,8 +65,8 @@ pub(crate) async fn mutate_new(
     Ok(warnings)
 }
 
-/// Refuses an object about which validation has findings. Those about a claim are joined by what its user or its namespace may not
-/// have: Kubernetes names all of them at once.
+/// Refuses an object about which validation has findings. Those about a claim are joined by what
+/// its user or its namespace may not have: Kubernetes names all of them at once.
 pub(crate) async fn refuse_invalid(
     api: &Api,
     request: &Request<'_>,

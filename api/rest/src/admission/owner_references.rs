@@ -1,5 +1,6 @@
-//! OwnerReferencesPermissionEnforcement: the owners of an object decide about its deletion, so a user needs the right to delete
-//! it to change them, and the right to update an owner's finalizers to block the deletion of that owner.
+//! OwnerReferencesPermissionEnforcement: the owners of an object decide about its deletion, so a
+//! user needs the right to delete it to change them, and the right to update an owner's finalizers
+//! to block the deletion of that owner.
 
 use api_json::Value;
 use api_kinds::pod::POD;

@@ -49,7 +49,8 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// A request to a subresource with an object of its own: a Binding, an Eviction, the options of a connection.
+    /// A request to a subresource with an object of its own: a Binding, an Eviction, the options of
+    /// a connection.
     pub(crate) fn subresource(
         context: &'a Context,
         operation: Operation,

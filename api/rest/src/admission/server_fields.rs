@@ -1,4 +1,5 @@
-//! Fields that come from the user and the time of a request. They are set last, so that no webhook changes them.
+//! Fields that come from the user and the time of a request. They are set last, so that no webhook
+//! changes them.
 
 use api_admission::Operation;
 use api_json::Value;
@@ -33,7 +34,8 @@ pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
     }
 }
 
-/// Gives the taints of devices their time. For a new object that is a default, which its writer comes to own.
+/// Gives the taints of devices their time. For a new object that is a default, which its writer
+/// comes to own.
 pub(crate) fn date_taints(kind: &Kind, object: &mut Value, old: Option<&Value>, now_us: i64) {
     match kind.builtin_name() {
         "DeviceTaintRule" => device_taint_rule::set_time_added(object, old, now_us),

@@ -83,7 +83,8 @@ struct WebhookEntry {
     kube_config_file: Option<String>,
 }
 
-/// The settings of admission policies. Their only field, `staticManifestsDir`, is refused: to ignore it would drop policies.
+/// The settings of admission policies. Their only field, `staticManifestsDir`, is refused: to
+/// ignore it would drop policies.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct PolicyEntry {}

@@ -78,7 +78,8 @@ impl RemoteApi {
             .ok()
     }
 
-    /// An APIResourceList's resources in the aggregated form. Subresources need no listed parent: custom metrics have none.
+    /// An APIResourceList's resources in the aggregated form. Subresources need no listed parent:
+    /// custom metrics have none.
     fn resources(&self, listed: &[Value]) -> Value {
         let mut resources = api_json::Map::new();
         for item in listed {

@@ -54,9 +54,10 @@ fn relevant_fields(metadata: &Value) -> Value {
 }
 
 impl Api {
-    /// Lists the deletable objects of the API at a path such as `/apis/pets.io/v1`, in one namespace or, if that is empty,
-    /// everywhere. The result has the form `[{plural, objects: [{path, metadata}]}]`. A resource that cannot be listed has
-    /// `error` in place of `objects`.
+    /// Lists the deletable objects of the API at a path such as `/apis/pets.io/v1`, in one
+    /// namespace or, if that is empty, everywhere. The result has the form
+    /// `[{plural, objects: [{path, metadata}]}]`. A resource that cannot be listed has `error` in
+    /// place of `objects`.
     ///
     /// # Errors
     /// When the API is unavailable.
@@ -97,7 +98,8 @@ impl Api {
         })
     }
 
-    /// Gets the owner of an object in `namespace` from an aggregated API, as `{metadata}`. It is `None` only if that API answers 404.
+    /// Gets the owner of an object in `namespace` from an aggregated API, as `{metadata}`. It is
+    /// `None` only if that API answers 404.
     ///
     /// # Errors
     /// When the API is unavailable, refuses, or cannot be asked for such an owner.

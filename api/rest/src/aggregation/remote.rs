@@ -123,7 +123,8 @@ pub(crate) fn for_path(api: &Api, path: &str) -> Option<Arc<RemoteApi>> {
     remote.filter(|remote| remote.group == group)
 }
 
-/// A document of a remote API, with the end of its life. It is fetched when a client needs it, once for all that wait.
+/// A document of a remote API, with the end of its life. It is fetched when a client needs it, once
+/// for all that wait.
 #[derive(Default)]
 pub(super) struct Fetched(Mutex<Option<(Instant, Option<Value>)>>);
 

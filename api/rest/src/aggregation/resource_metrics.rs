@@ -1,6 +1,8 @@
-//! `metrics.k8s.io` without metrics-server, for `kubectl top` and autoscalers: a request asks the kubelets that it concerns.
+//! `metrics.k8s.io` without metrics-server, for `kubectl top` and autoscalers: a request asks the
+//! kubelets that it concerns.
 //!
-//! It is served while a node runs containers, and gives way to an APIService of its name. Nothing runs in the background.
+//! It is served while a node runs containers, and gives way to an APIService of its name. Nothing
+//! runs in the background.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -27,7 +29,8 @@ pub(super) const NAME: &str = "v1beta1.metrics.k8s.io";
 const VERSION: &str = "metrics.k8s.io/v1beta1";
 /// A node that takes longer is left out of the answer.
 const NODE_LIMIT: Duration = Duration::from_secs(5);
-/// Nodes that are asked at the same time, and the largest summary of each: together they bound a request's memory.
+/// Nodes that are asked at the same time, and the largest summary of each: together they bound a
+/// request's memory.
 const PARALLEL: usize = 32;
 const SUMMARY_BYTES_MAX: usize = 4 << 20;
 /// How the versions of real container runtimes begin. Simulated nodes have nothing to measure.

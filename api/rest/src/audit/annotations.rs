@@ -1,4 +1,5 @@
-//! Annotations of a request's audit events. They are local to its task, so that admission adds one without carrying a record.
+//! Annotations of a request's audit events. They are local to its task, so that admission adds one
+//! without carrying a record.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -6,7 +6,8 @@ use std::collections::VecDeque;
 const BYTES_MAX: usize = 32 << 20;
 /// The events of one request to the webhook, as in kube-apiserver.
 const BATCH_MAX: usize = 400;
-/// A batch ends once it has this size. Sending copies it several times, while the buffer fills again.
+/// A batch ends once it has this size. Sending copies it several times, while the buffer fills
+/// again.
 const BATCH_BYTES: usize = 1 << 20;
 
 #[derive(Default)]

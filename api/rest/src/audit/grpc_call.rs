@@ -46,7 +46,8 @@ pub(crate) fn record_failed_login(api: &Arc<Api>, request: &Request, status: &St
     }
 }
 
-/// Ends a record. A refusal of gRPC travels in the headers of a response of 200, and is recorded by what it means.
+/// Ends a record. A refusal of gRPC travels in the headers of a response of 200, and is recorded by
+/// what it means.
 pub(crate) fn end(record: Record, answer: Result<Response, Status>) -> Response {
     match answer {
         Ok(response) => match refusal(&response) {

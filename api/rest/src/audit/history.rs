@@ -1,5 +1,5 @@
-//! Audit of `/trireme/v1/history`, whose query names the objects that it reads. Rules for those objects apply, beside rules for
-//! the URL.
+//! Audit of `/trireme/v1/history`, whose query names the objects that it reads. Rules for those
+//! objects apply, beside rules for the URL.
 
 use super::event::ObjectReference;
 use super::policy::{AuditPolicy, Detail, Level};
@@ -7,7 +7,8 @@ use crate::Identity;
 use crate::authorization::Attributes;
 use crate::authorization::request_info::parameter;
 
-/// What is recorded of a request with these attributes of its URL, and the objects that it is about.
+/// What is recorded of a request with these attributes of its URL, and the objects that it is
+/// about.
 pub(super) fn detail(
     policy: &AuditPolicy,
     sender: Option<&Identity>,
@@ -22,7 +23,8 @@ pub(super) fn detail(
         true => policy.detail_of_all(sender, of_objects),
         false => policy.detail(sender, of_objects),
     };
-    // No higher level: a page may hold the values of Secrets. The subresource tells a purge from a deletion.
+    // No higher level: a page may hold the values of Secrets. The subresource tells a purge from a
+    // deletion.
     let detail =
         Detail { level: Level::Metadata, ..detail.or_else(|| policy.detail(sender, of_url))? };
     Some((detail, ObjectReference::of(Attributes { subresource: "history", ..of_objects })))

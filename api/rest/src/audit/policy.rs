@@ -89,7 +89,8 @@ impl AuditPolicy {
         self.detail_by(self.rules.iter().find(|rule| rule.matches(identity, attributes))?)
     }
 
-    /// The same for a request that reads all resources: it is recorded if a read of any of them may be.
+    /// The same for a request that reads all resources: it is recorded if a read of any of them may
+    /// be.
     pub(super) fn detail_of_all(
         &self,
         identity: Option<&Identity>,

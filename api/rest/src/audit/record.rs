@@ -1,4 +1,5 @@
-//! The audit record of one request: it grows while the request is served, and is written as an event at each stage.
+//! The audit record of one request: it grows while the request is served, and is written as an
+//! event at each stage.
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -33,7 +34,8 @@ use crate::{Api, Identity, Status, redaction};
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 /// The most characters of a header that an event holds, as in kube-apiserver.
 const HEADER_CHARS_MAX: usize = 1024;
-/// The largest response that an event holds: any single object fits, and long lists still stream in flat memory.
+/// The largest response that an event holds: any single object fits, and long lists still stream in
+/// flat memory.
 const RESPONSE_BYTES_MAX: usize = 3 << 20;
 
 /// Dropping it writes the last event, so that one is written too when the client goes away.
@@ -51,7 +53,8 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    /// Begins the record of a request, if the policy wants one. There is no sender when authentication has failed.
+    /// Begins the record of a request, if the policy wants one. There is no sender when
+    /// authentication has failed.
     pub(crate) fn begin(
         api: &Arc<Api>,
         sender: Option<&Identity>,
@@ -113,7 +116,8 @@ impl Record {
         self.event.impersonated_user = Some(identity.user_info().into_json());
     }
 
-    /// Records the object of a request, or of a creation at least its name; returns the request as it was.
+    /// Records the object of a request, or of a creation at least its name; returns the request as
+    /// it was.
     pub(crate) async fn read_request(&mut self, request: Request) -> Result<Request, Status> {
         self.hides_message =
             self.is_about_secrets && !matches!(self.event.verb.as_str(), "get" | "list" | "watch");

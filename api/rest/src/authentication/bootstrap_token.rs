@@ -1,4 +1,5 @@
-//! Bootstrap tokens, `<id>.<secret>`, by which new nodes ask for their certificate. Each is a Secret in `kube-system`.
+//! Bootstrap tokens, `<id>.<secret>`, by which new nodes ask for their certificate. Each is a
+//! Secret in `kube-system`.
 
 use std::collections::BTreeSet;
 

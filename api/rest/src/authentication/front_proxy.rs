@@ -1,4 +1,5 @@
-//! Authentication by a front proxy, which has authenticated the user itself and names it in headers.
+//! Authentication by a front proxy, which has authenticated the user itself and names it in
+//! headers.
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use percent_encoding::percent_decode_str;

@@ -1,5 +1,5 @@
-//! Impersonation (`kubectl --as`): a request is served as the user that its headers name, when its sender may impersonate that
-//! user. Field managers are not affected.
+//! Impersonation (`kubectl --as`): a request is served as the user that its headers name, when its
+//! sender may impersonate that user. Field managers are not affected.
 
 use http::{HeaderMap, HeaderName};
 use percent_encoding::percent_decode_str;
@@ -138,7 +138,8 @@ impl ImpersonationRequest {
     }
 }
 
-/// The user that a request is to be served as, if its headers name one. They are removed, so that no proxy passes them on.
+/// The user that a request is to be served as, if its headers name one. They are removed, so that
+/// no proxy passes them on.
 pub(crate) async fn impersonate(
     api: &Api,
     sender: &Identity,

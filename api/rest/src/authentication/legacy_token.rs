@@ -1,5 +1,5 @@
-//! Tokens in Secrets of the type `kubernetes.io/service-account-token`. They do not expire: one is valid for as long as its
-//! Secret holds it and its account exists.
+//! Tokens in Secrets of the type `kubernetes.io/service-account-token`. They do not expire: one is
+//! valid for as long as its Secret holds it and its account exists.
 
 use api_json::json;
 use api_kinds::Kind;

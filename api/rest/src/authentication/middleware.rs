@@ -17,8 +17,8 @@ use crate::authorization::with_policy;
 use crate::request::body;
 use crate::{Api, Identity, Status, StatusReason};
 
-/// Gives a request its [`Identity`] and the [`Api`] as extensions; without valid credentials it has no identity. An
-/// [`AuditedCall`](crate::access::AuditedCall) is recorded.
+/// Gives a request its [`Identity`] and the [`Api`] as extensions; without valid credentials it has
+/// no identity. An [`AuditedCall`](crate::access::AuditedCall) is recorded.
 ///
 /// # Errors
 /// When a token cannot be checked, or an impersonation is not allowed.
@@ -68,8 +68,9 @@ async fn serve(
 }
 
 impl Api {
-    /// Authenticates a request, and only then reads its body: for protocols in which the body says what is asked for. The
-    /// request that is returned has its sender's [`Identity`] as an extension, unless that is anonymous. The reservation covers its body.
+    /// Authenticates a request, and only then reads its body: for protocols in which the body says
+    /// what is asked for. The request that is returned has its sender's [`Identity`] as an
+    /// extension, unless that is anonymous. The reservation covers its body.
     ///
     /// # Errors
     /// Without valid credentials, and when the body is too large or too slow.

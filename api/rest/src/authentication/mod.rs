@@ -1,4 +1,5 @@
-//! Authentication: the identity of a request, by front proxy, client certificate or bearer token, and impersonation.
+//! Authentication: the identity of a request, by front proxy, client certificate or bearer token,
+//! and impersonation.
 
 pub(crate) mod bearer_token;
 mod bootstrap_token;

@@ -12,15 +12,17 @@ use super::token_check::TokenError;
 use crate::authorization::read_barrier::ReadBarrier;
 use crate::{Api, Identity, Status};
 
-/// Browsers cannot set headers of a WebSocket, and send their token as a subprotocol that begins with this.
+/// Browsers cannot set headers of a WebSocket, and send their token as a subprotocol that begins
+/// with this.
 const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
-/// The user that a front proxy names, else that of the client certificate, else that of the bearer token; `None` without
-/// credentials. The token is taken out of the request, so that no proxy passes it on.
+/// The user that a front proxy names, else that of the client certificate, else that of the bearer
+/// token; `None` without credentials. The token is taken out of the request, so that no proxy
+/// passes it on.
 ///
 /// # Errors
-/// 401 for an invalid token. 503 when the store cannot be read: the token may well be valid, and a 401 would make clients
-/// drop it.
+/// 401 for an invalid token. 503 when the store cannot be read: the token may well be valid, and a
+/// 401 would make clients drop it.
 pub(crate) async fn authenticate(
     api: &Api,
     request: &mut Request,

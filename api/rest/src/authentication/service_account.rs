@@ -17,7 +17,8 @@ use crate::token::claims::{Claims, Reference};
 
 /// Tolerated clock skew, and how long a deleted object still counts, as in Kubernetes.
 const LEEWAY_S: i64 = 60;
-/// How long a good signature is remembered: the usual life of a token. All else is checked at every request.
+/// How long a good signature is remembered: the usual life of a token. All else is checked at every
+/// request.
 const SIGNATURE_TTL: Duration = Duration::from_secs(3600);
 
 pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, TokenError> {

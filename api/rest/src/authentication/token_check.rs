@@ -1,4 +1,5 @@
-//! What the authenticators of bearer tokens share: the question, the answer, and look-ups behind the read barrier.
+//! What the authenticators of bearer tokens share: the question, the answer, and look-ups behind
+//! the read barrier.
 
 use raft_state::Snapshot;
 use raft_state::store::ReadError;

@@ -40,7 +40,8 @@ impl<'a> Attributes<'a> {
         matches!(self.verb, "get" | "list" | "watch")
     }
 
-    /// Whether it asks to change stored objects. Reviews and connections are posted too, and change none.
+    /// Whether it asks to change stored objects. Reviews and connections are posted too, and change
+    /// none.
     pub(crate) fn is_write(&self) -> bool {
         let is_review = matches!(self.group, "authentication.k8s.io" | "authorization.k8s.io");
         self.is_resource() && !self.is_read() && !self.is_long_running() && !is_review
@@ -88,7 +89,8 @@ impl Decision {
         Self { allowed: false, denied: false, reason: reason.into() }
     }
 
-    /// The decision of the next authorizer. When that has no opinion either, the reasons gather, each behind its name.
+    /// The decision of the next authorizer. When that has no opinion either, the reasons gather,
+    /// each behind its name.
     pub(super) fn followed_by(self, name: &str, next: Self) -> Self {
         match (self.reason.as_str(), next.reason.as_str()) {
             _ if next.is_final() => next,

@@ -28,7 +28,8 @@ pub enum Authorizer {
 }
 
 impl Authorizer {
-    /// The authorizer of a mode other than Webhook. ABAC needs the policy of `--authorization-policy-file`.
+    /// The authorizer of a mode other than Webhook. ABAC needs the policy of
+    /// `--authorization-policy-file`.
     ///
     /// # Errors
     /// For an unknown mode, and for ABAC without a policy.
@@ -100,7 +101,8 @@ impl WebhookAuthorizer {
     }
 }
 
-/// The chain in force; by default Node and RBAC. Clones share it, so that one of them can replace it.
+/// The chain in force; by default Node and RBAC. Clones share it, so that one of them can replace
+/// it.
 #[derive(Clone)]
 pub struct Authorizers(Arc<RwLock<Arc<[Authorizer]>>>);
 

@@ -35,7 +35,8 @@ pub(crate) fn with_policy<T>(api: &Api, read: impl FnOnce(Rbac<'_>) -> T) -> T {
     read(Rbac::new(&api.authorization.policy.read(&api.store.snapshot())))
 }
 
-/// The decision of one authorizer by this member's state. A webhook is not asked, and has no opinion.
+/// The decision of one authorizer by this member's state. A webhook is not asked, and has no
+/// opinion.
 fn decide_locally(
     api: &Api,
     authorizer: &Authorizer,
@@ -57,8 +58,9 @@ fn decide_locally(
     }
 }
 
-/// Decides by this member's state, without asking a webhook. A built-in controller has only the rights of its roles here:
-/// an admission policy that exempts the holders of a permission must not exempt the pods of every workload.
+/// Decides by this member's state, without asking a webhook. A built-in controller has only the
+/// rights of its roles here: an admission policy that exempts the holders of a permission must not
+/// exempt the pods of every workload.
 pub(crate) fn decide(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> Decision {
     if identity.is_in(MASTERS) {
         return Decision::allow("");

@@ -78,7 +78,8 @@ struct Condition {
     expression: String,
 }
 
-/// The chain that an AuthorizationConfiguration describes. `policy` is for an authorizer of the type ABAC.
+/// The chain that an AuthorizationConfiguration describes. `policy` is for an authorizer of the
+/// type ABAC.
 ///
 /// # Errors
 /// The first mistake, with its line and field.

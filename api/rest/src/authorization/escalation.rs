@@ -1,5 +1,5 @@
-//! Prevention of privilege escalation: users grant only rights that they hold, unless they may `escalate` the role that
-//! they write, or `bind` the role that they refer to.
+//! Prevention of privilege escalation: users grant only rights that they hold, unless they may
+//! `escalate` the role that they write, or `bind` the role that they refer to.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -16,10 +16,11 @@ use super::rbac::rule::{Rule, go_list, uncovered};
 use crate::request::Context;
 use crate::{Api, Status};
 
-/// The most combinations of verb, group, resource and name that are checked: the role `admin` has about five hundred, and a
-/// request of a few kilobytes can name billions.
+/// The most combinations of verb, group, resource and name that are checked: the role `admin` has
+/// about five hundred, and a request of a few kilobytes can name billions.
 const PERMISSIONS_MAX: usize = 50_000;
-/// These times the names in the user's own rules: all of them against the role `admin` with many custom kinds.
+/// These times the names in the user's own rules: all of them against the role `admin` with many
+/// custom kinds.
 const COMPARISONS_MAX: usize = 100_000_000;
 /// Missing permissions that a refusal names: twice those of the role `admin`.
 const SHOWN_MAX: usize = 1000;

@@ -1,5 +1,6 @@
-//! The read barrier of a request: rights and credentials are looked up in a state that holds every write acknowledged
-//! before the request began. So the removal of a right takes effect on all masters at once.
+//! The read barrier of a request: rights and credentials are looked up in a state that holds every
+//! write acknowledged before the request began. So the removal of a right takes effect on all
+//! masters at once.
 //!
 //! A request passes it at most once, and concurrent requests share one read index.
 
@@ -10,7 +11,8 @@ use raft_state::store::{ReadError, ReadLevel};
 use crate::Api;
 use crate::access::first_attempt::FirstAttempt;
 
-/// How old a confirmation may be for [`Freshness::Recent`], and for admission: with the time of the request, less than a second.
+/// How old a confirmation may be for [`Freshness::Recent`], and for admission: with the time of the
+/// request, less than a second.
 const RECENT: Duration = Duration::from_millis(500);
 /// How long [`Freshness::BestEffort`] waits: longer than an election takes.
 const BEST_EFFORT_LIMIT: Duration = Duration::from_secs(1);
@@ -21,7 +23,8 @@ pub(crate) enum Freshness {
     Linearizable,
     /// For reads that accept stale data.
     Recent,
-    /// Linearizable while there is a quorum: discovery and metrics are needed most when there is none.
+    /// Linearizable while there is a quorum: discovery and metrics are needed most when there is
+    /// none.
     BestEffort,
 }
 
@@ -49,8 +52,9 @@ impl ReadBarrier {
         }
     }
 
-    /// Waits until this member's state is recent enough to admit a write whose rights need no barrier. A member that replays its log,
-    /// or was cut off, would not know the quotas, webhooks and policies.
+    /// Waits until this member's state is recent enough to admit a write whose rights need no
+    /// barrier. A member that replays its log, or was cut off, would not know the quotas, webhooks
+    /// and policies.
     pub(crate) async fn before_admitting(&mut self, api: &Api) -> Result<(), ReadError> {
         // A member with a full disk may never catch up, and has its answer ready.
         if is_recent(api) || api.store.status().borrow().refusal.is_some() {
@@ -59,7 +63,8 @@ impl ReadBarrier {
         self.before_refusing(api).await
     }
 
-    /// Waits until this member's state is current enough to refuse the request: what is missing may have just been made.
+    /// Waits until this member's state is current enough to refuse the request: what is missing may
+    /// have just been made.
     pub(crate) async fn before_refusing(&mut self, api: &Api) -> Result<(), ReadError> {
         if let Some(outcome) = &self.outcome {
             return outcome.clone();

@@ -1,4 +1,5 @@
-//! What an HTTP request asks for, read from its method and URL alone: before routing, and so for every path.
+//! What an HTTP request asks for, read from its method and URL alone: before routing, and so for
+//! every path.
 
 use api_kinds::selector::parse_fields;
 use http::Method;
@@ -78,7 +79,8 @@ pub(crate) fn parameter(query: &str, name: &str) -> Option<String> {
     Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
 }
 
-/// The resource of a path, and whether that has the form with `/watch/`. What follows the subresource is ignored.
+/// The resource of a path, and whether that has the form with `/watch/`. What follows the
+/// subresource is ignored.
 fn resource(path: &str) -> Option<(Attributes<'_>, bool)> {
     let mut parts = path.strip_prefix('/')?.trim_end_matches('/').split('/').peekable();
     let (group, version) = match parts.next()? {

@@ -1,5 +1,5 @@
-//! Requests that run commands in containers or connect to them. They need `create`, whatever their method: a WebSocket begins
-//! with a GET, and a right to read must not be one to run commands.
+//! Requests that run commands in containers or connect to them. They need `create`, whatever their
+//! method: a WebSocket begins with a GET, and a right to read must not be one to run commands.
 
 use http::HeaderMap;
 use http::header::UPGRADE;

@@ -1,4 +1,5 @@
-//! The permit of an open watch: the watch ends when its user loses the right to it. kube-apiserver lets it run on.
+//! The permit of an open watch: the watch ends when its user loses the right to it. kube-apiserver
+//! lets it run on.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -13,7 +14,8 @@ use super::chain::{authorize, with_policy};
 use super::request_info::RequestInfo;
 use crate::{Api, Identity};
 
-/// How often one task looks for changes of the policy on behalf of all watches: well within the promised second.
+/// How often one task looks for changes of the policy on behalf of all watches: well within the
+/// promised second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// What is needed to authorize a watch again. It is an extension of the request.
@@ -26,7 +28,8 @@ pub(crate) struct WatchPermit {
 }
 
 impl WatchPermit {
-    /// Waits until the watch is no longer allowed; for ever without a permit, as for administrators.
+    /// Waits until the watch is no longer allowed; for ever without a permit, as for
+    /// administrators.
     pub(crate) async fn revoked(permit: Option<Self>) {
         let Some(Self { api, identity, path, query }) = permit else {
             return std::future::pending().await;

@@ -18,7 +18,8 @@ const DEFAULT_PORT: u16 = 10_250;
 /// The part of a kubelet's refusal that is read, as in kube-apiserver.
 const REFUSAL_BYTES_MAX: usize = 50_000;
 
-/// The kubelet of a Node. Its certificate is not verified, as by kube-apiserver's default: kubelets sign their own.
+/// The kubelet of a Node. Its certificate is not verified, as by kube-apiserver's default: kubelets
+/// sign their own.
 pub(crate) fn of_node(node: &Value) -> Result<Peer, Status> {
     let (name, status) = (text(&node["metadata"], "name"), &node["status"]);
     if is_simulated(node) {
@@ -56,7 +57,8 @@ fn is_simulated(node: &Value) -> bool {
     text(&node["status"]["nodeInfo"], "containerRuntimeVersion").starts_with("simulated")
 }
 
-/// Sends a request to the kubelet of a pod. Its refusal becomes a Status, and its redirect reaches no client.
+/// Sends a request to the kubelet of a pod. Its refusal becomes a Status, and its redirect reaches
+/// no client.
 pub(super) async fn send(
     api: &Api,
     pod: &Value,

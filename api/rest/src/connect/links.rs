@@ -1,6 +1,8 @@
-//! Links in proxied answers: those to the server's own root are moved below the proxy's path, so that a browser stays there.
+//! Links in proxied answers: those to the server's own root are moved below the proxy's path, so
+//! that a browser stays there.
 //!
-//! A page is rewritten as it streams, so its size does not matter: only an unfinished tag is held back.
+//! A page is rewritten as it streams, so its size does not matter: only an unfinished tag is held
+//! back.
 
 use std::sync::LazyLock;
 
@@ -14,8 +16,9 @@ use regex::bytes::Regex;
 use crate::outbound::DialError;
 use crate::request::header::text;
 
-/// How much of a tag is rewritten, and how much of a page at once. Links have at least six bytes and the proxy's path some
-/// 400, so the result stays near one megabyte. Longer tags hold inline images.
+/// How much of a tag is rewritten, and how much of a page at once. Links have at least six bytes
+/// and the proxy's path some 400, so the result stays near one megabyte. Longer tags hold inline
+/// images.
 const PIECE_BYTES_MAX: usize = 8 << 10;
 
 /// An attribute that holds a URL, with its value.
@@ -105,7 +108,8 @@ impl Links {
 enum Place {
     Text,
     StartTag,
-    /// A comment, a script or the rest of a long tag: what ends it, and its last bytes in lower case.
+    /// A comment, a script or the rest of a long tag: what ends it, and its last bytes in lower
+    /// case.
     Verbatim {
         end: &'static [u8],
         last: u64,

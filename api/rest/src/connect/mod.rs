@@ -1,6 +1,8 @@
-//! The subresources that connect a client to something in the cluster: logs, exec, attach, port forwarding and proxies.
+//! The subresources that connect a client to something in the cluster: logs, exec, attach, port
+//! forwarding and proxies.
 //!
-//! A master finds the server and passes bytes on. Kubelets speak the stream protocols (SPDY, WebSocket) themselves.
+//! A master finds the server and passes bytes on. Kubelets speak the stream protocols (SPDY,
+//! WebSocket) themselves.
 
 mod kubelet;
 mod links;

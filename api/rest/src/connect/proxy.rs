@@ -19,7 +19,8 @@ use crate::request::query::query_of;
 use crate::storage::codec;
 use crate::{Api, Status, StatusReason};
 
-/// The longest name of a Service's port. The proxy's path, which has the port in it, is put into every link of a page.
+/// The longest name of a Service's port. The proxy's path, which has the port in it, is put into
+/// every link of a page.
 const PORT_BYTES_MAX: usize = 63;
 
 pub(super) async fn serve(
@@ -81,7 +82,8 @@ async fn locate(api: &Api, context: &Context, id: &str) -> Result<Peer, Status> 
         ("pods", number) => of_pod(&object, number, if scheme == "https" { 443 } else { 80 }),
         (_, number) => of_node(&object, number)?,
     };
-    // An agent would connect to its own loopback, so a proxy takes no such address even where there is a tunnel.
+    // An agent would connect to its own loopback, so a proxy takes no such address even where there
+    // is a tunnel.
     if !peer.host.parse().is_ok_and(|address| peer.allows(address)) {
         return Err(Status::bad_request("address not allowed"));
     }
@@ -121,7 +123,8 @@ fn of_node(node: &Value, port: Option<u16>) -> Result<Peer, Status> {
     })
 }
 
-/// Only endpoints that are pods of the namespace count: whoever may write an EndpointSlice could name any address.
+/// Only endpoints that are pods of the namespace count: whoever may write an EndpointSlice could
+/// name any address.
 fn of_service(
     api: &Api,
     namespace: &str,

@@ -24,7 +24,8 @@ pub(crate) struct Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    /// `None` for all other paths, and for those with empty segments, which authorization reads differently.
+    /// `None` for all other paths, and for those with empty segments, which authorization reads
+    /// differently.
     pub(crate) fn parse(path: &'a str) -> Option<Self> {
         let segment = |text: &'a str| text.split_once('/').filter(|(first, _)| !first.is_empty());
         let rest = path.strip_prefix("/api/v1/")?;

@@ -16,7 +16,8 @@ use crate::{Api, Status};
 /// The time that a conversion webhook has, as in kube-apiserver.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Brings objects of any version to one, with one call of the webhook if there is one. Converted objects are pruned.
+/// Brings objects of any version to one, with one call of the webhook if there is one. Converted
+/// objects are pruned.
 pub(crate) async fn convert(
     api: &Api,
     to: &CustomVersion,

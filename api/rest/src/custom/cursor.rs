@@ -1,7 +1,7 @@
 //! The cursor of a watch on custom objects.
 //!
-//! It converts events, and ends when the spec of the definition changes or the definition goes, as in Kubernetes: the client
-//! resumes under the new one, or learns that the kind is gone.
+//! It converts events, and ends when the spec of the definition changes or the definition goes, as
+//! in Kubernetes: the client resumes under the new one, or learns that the kind is gone.
 
 use std::sync::Arc;
 
@@ -20,7 +20,8 @@ struct CustomCursor {
     version: CustomVersion,
     objects: Box<dyn Cursor>,
     definition: Box<dyn Cursor>,
-    /// The revision at which the definition was seen to be outdated. The events before it are still sent.
+    /// The revision at which the definition was seen to be outdated. The events before it are still
+    /// sent.
     outdated_at: Option<Revision>,
     progress: Revision,
     /// Events that were read, and did not fit into the last batch.
@@ -86,7 +87,8 @@ impl CustomCursor {
         if let Some(result) = conversion.as_mut().now_or_never() {
             return Box::pin(std::future::ready(result));
         }
-        // Other watches may wait for this call of the webhook, so it goes on when this one's client stalls or leaves.
+        // Other watches may wait for this call of the webhook, so it goes on when this one's client
+        // stalls or leaves.
         let task = tokio::spawn(contain_future(Part::View, conversion));
         Box::pin(async move {
             let Ok(Ok(result)) = task.await else {

@@ -40,7 +40,8 @@ pub(crate) fn by_plural(
     group: &str,
     plural: &str,
 ) -> Option<Arc<CustomResource>> {
-    // The plural `a.b` in the group `c` has the key of `a` in `b.c`, and is authorized as another resource.
+    // The plural `a.b` in the group `c` has the key of `a` in `b.c`, and is authorized as another
+    // resource.
     of_entry(snapshot.get(key(group, plural).as_bytes())?)
         .filter(|resource| resource.crd().spec.group == group)
 }
@@ -52,8 +53,8 @@ pub(crate) fn by_resource(snapshot: &Snapshot, resource: &Resource<'_>) -> Optio
         .find(|version| version.kind().version == resource.version)
 }
 
-/// The kind that a path names, with its version if it is a custom one. A custom kind is unknown only when a quorum agrees: its
-/// definition may just have been established through another master.
+/// The kind that a path names, with its version if it is a custom one. A custom kind is unknown
+/// only when a quorum agrees: its definition may just have been established through another master.
 pub(crate) async fn resolve(
     api: &Api,
     resource: &Resource<'_>,

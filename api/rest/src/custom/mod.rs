@@ -1,8 +1,8 @@
 //! Custom resources: finding their definitions, and bringing their objects from and to the store.
 //!
-//! There is no registry to keep up to date. The path of a request names the key of a definition, and what is compiled from a
-//! definition is cached beside its stored bytes. So every master serves the same kinds at the same revision, and a definition costs
-//! nothing until it is used.
+//! There is no registry to keep up to date. The path of a request names the key of a definition,
+//! and what is compiled from a definition is cached beside its stored bytes. So every master serves
+//! the same kinds at the same revision, and a definition costs nothing until it is used.
 
 mod conversion;
 mod cursor;

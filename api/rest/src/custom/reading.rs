@@ -1,10 +1,13 @@
-//! Stored custom objects as a version serves them: pruned and defaulted by the current schema, and converted.
+//! Stored custom objects as a version serves them: pruned and defaulted by the current schema, and
+//! converted.
 //!
-//! An object that was written in that version under the current definition is served as its stored bytes, like a built-in one. For
-//! any other an entry with the served bytes is cached, and stands in for the stored one in selectors, tables, lists and watches.
+//! An object that was written in that version under the current definition is served as its stored
+//! bytes, like a built-in one. For any other an entry with the served bytes is cached, and stands
+//! in for the stored one in selectors, tables, lists and watches.
 //!
-//! Concurrent readers share a conversion: the first one claims it, and the others wait. A reader waits only while it has no claim,
-//! so there is no deadlock. A failure is not shared, because another object of the batch may have caused it.
+//! Concurrent readers share a conversion: the first one claims it, and the others wait. A reader
+//! waits only while it has no claim, so there is no deadlock. A failure is not shared, because
+//! another object of the batch may have caused it.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -22,10 +25,12 @@ use crate::storage::cached_forms::{self, Form, Place};
 use crate::storage::codec;
 use crate::{Api, Status};
 
-/// Bytes of objects that are decoded and converted together. Webhooks of controller-runtime read a few megabytes at most.
+/// Bytes of objects that are decoded and converted together. Webhooks of controller-runtime read a
+/// few megabytes at most.
 pub(super) const BATCH_BYTES: usize = 1 << 20;
 
-/// How long a reader waits for other readers' conversions. With its own call of 30 s, it still ends within a request's minute.
+/// How long a reader waits for other readers' conversions. With its own call of 30 s, it still ends
+/// within a request's minute.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A substitute's `Entry` and the labels that it may keep.
@@ -34,7 +39,8 @@ const SUBSTITUTE_OVERHEAD_BYTES: usize = 320;
 /// What a stored entry is served as; `None` when that is the stored entry.
 type Substitute = Option<Arc<Entry>>;
 
-/// A conversion in progress, locked by the reader that has claimed it. It stays empty after a failure.
+/// A conversion in progress, locked by the reader that has claimed it. It stays empty after a
+/// failure.
 type Pending = RwLock<Option<Arc<Substitute>>>;
 type Claim = OwnedRwLockWriteGuard<Option<Arc<Substitute>>>;
 
@@ -72,7 +78,8 @@ pub(crate) async fn served(
     Ok(entry)
 }
 
-/// Whether an object was written in this version under the current definition, and so needs no substitute.
+/// Whether an object was written in this version under the current definition, and so needs no
+/// substitute.
 pub(crate) fn is_served_as_stored(version: &CustomVersion, entry: &Entry) -> bool {
     let kind = version.kind();
     let head =
@@ -84,7 +91,8 @@ pub(crate) fn is_served_as_stored(version: &CustomVersion, entry: &Entry) -> boo
             .is_some()
 }
 
-/// About the length of an object as a version serves it. The defaults of a later schema can make it many times longer.
+/// About the length of an object as a version serves it. The defaults of a later schema can make it
+/// many times longer.
 pub(super) fn served_len(version: &CustomVersion, entry: &Arc<Entry>) -> usize {
     if entry.mod_revision > version.resource().revision() {
         return entry.value_len();
@@ -200,7 +208,8 @@ impl<'e> Batch<'e> {
         if misses.is_empty() {
             return Ok(());
         }
-        // These hold the compiled schemas for one batch, where the caller's may last as long as a watch.
+        // These hold the compiled schemas for one batch, where the caller's may last as long as a
+        // watch.
         let versions: Vec<_> = version.resource().versions().collect();
         let version = version.without_schema();
         let mut objects = misses
@@ -234,7 +243,8 @@ fn decode(versions: &[CustomVersion], entry: &Entry) -> Result<Value, Status> {
     let mut object: Value = api_json::from_slice(&entry.value()).map_err(Status::internal)?;
     let own = versions.iter().find(|known| known.is_version_of(&object));
     if let Some(own) = own {
-        // Embedded metadata that a later schema finds malformed must not make the object unreadable.
+        // Embedded metadata that a later schema finds malformed must not make the object
+        // unreadable.
         let _ = own.schema().prune(&mut object);
         own.schema().default(&mut object);
     }

@@ -1,7 +1,9 @@
-//! The versions of a kind, for field ownership: a manager's fields have the names of the version in which it wrote.
+//! The versions of a kind, for field ownership: a manager's fields have the names of the version in
+//! which it wrote.
 //!
-//! Ownership is computed by pure functions, and a conversion webhook takes time. So a computation that needs a conversion which
-//! is not at hand is run again once the webhook has answered. That happens only where managers use several versions.
+//! Ownership is computed by pure functions, and a conversion webhook takes time. So a computation
+//! that needs a conversion which is not at hand is run again once the webhook has answered. That
+//! happens only where managers use several versions.
 
 use api_crd::CustomVersion;
 use api_json::Value;

@@ -11,7 +11,8 @@ use crate::storage::codec::{self, EncodedObject};
 use crate::storage::write::{WriteError, propose};
 use crate::{Api, Status};
 
-/// Serialises an object of a request as it is stored, and as it is answered. `managers` are its managedFields, if it lacks them.
+/// Serialises an object of a request as it is stored, and as it is answered. `managers` are its
+/// managedFields, if it lacks them.
 pub(crate) async fn encode(
     api: &Api,
     context: &Context,
@@ -60,8 +61,9 @@ pub(crate) fn check_creation(api: &Api, context: &Context, name: &str) -> Result
     }
 }
 
-/// Takes back a creation that raced with the deletion of its definition. The controller may have found no objects before it
-/// committed, and the object would come back with the next definition of that name.
+/// Takes back a creation that raced with the deletion of its definition. The controller may have
+/// found no objects before it committed, and the object would come back with the next definition of
+/// that name.
 pub(crate) async fn confirm_creation(
     api: &Api,
     context: &Context,

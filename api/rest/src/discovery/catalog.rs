@@ -17,8 +17,8 @@ use raft_state::store::ReadLevel;
 use crate::aggregation::{RemoteApi, RemoteDocument, remote_apis};
 use crate::{Api, Config, custom};
 
-/// Virtual kinds that only take POST, answered by [`crate::handlers::review`]: group, version, plural, kind, and whether they are
-/// namespaced.
+/// Virtual kinds that only take POST, answered by [`crate::handlers::review`]: group, version,
+/// plural, kind, and whether they are namespaced.
 pub(crate) const REVIEWS: [(&str, &str, &str, &str, bool); 6] = [
     ("authentication.k8s.io", "v1", "selfsubjectreviews", "SelfSubjectReview", false),
     ("authentication.k8s.io", "v1", "tokenreviews", "TokenReview", false),
@@ -28,10 +28,12 @@ pub(crate) const REVIEWS: [(&str, &str, &str, &str, bool); 6] = [
     ("authorization.k8s.io", "v1", "subjectaccessreviews", "SubjectAccessReview", false),
 ];
 
-/// How long a document waits for a quorum. Every kubectl command begins with discovery, so it is answered without one too.
+/// How long a document waits for a quorum. Every kubectl command begins with discovery, so it is
+/// answered without one too.
 const QUORUM_PATIENCE: Duration = Duration::from_millis(250);
 
-/// `groupPriorityMinimum` of the built-in groups, as in Kubernetes. Aggregated APIs choose theirs to stand between these.
+/// `groupPriorityMinimum` of the built-in groups, as in Kubernetes. Aggregated APIs choose theirs
+/// to stand between these.
 const BUILTIN_PRIORITIES: [(&str, i64); 22] = [
     ("", 18_000),
     (API_SERVICE_GROUP, 18_000),
@@ -131,7 +133,8 @@ pub(crate) fn is_builtin_group(config: &Config, group: &str) -> bool {
     builtin_kinds().any(|kind| kind.group == group && config.serves(kind))
 }
 
-/// All groups, in the order in which clients resolve ambiguous names. Nothing is kept: the work is a pointer for each kind.
+/// All groups, in the order in which clients resolve ambiguous names. Nothing is kept: the work is
+/// a pointer for each kind.
 pub(super) async fn groups(api: &Api) -> Vec<Group> {
     let newest = api.store.read(ReadLevel::Linearizable, Instant::now() + QUORUM_PATIENCE).await;
     groups_at(&api.config, &newest.unwrap_or_else(|_| api.store.snapshot()))
@@ -164,7 +167,8 @@ pub(super) async fn fetch_remote(api: &Api, groups: &mut [Group], document: Remo
     join_all(fetches).await;
 }
 
-/// One kind of each version that masters serve themselves, with the priorities of its group and its version.
+/// One kind of each version that masters serve themselves, with the priorities of its group and its
+/// version.
 pub(crate) fn local_versions(
     config: &Config,
     snapshot: &Snapshot,

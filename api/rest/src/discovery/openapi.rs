@@ -1,6 +1,7 @@
 //! OpenAPI documents: `/openapi/v2` and `/openapi/v3`.
 //!
-//! The hash of a document comes from the revisions of its definitions, so the index and a 304 need no schema.
+//! The hash of a document comes from the revisions of its definitions, so the index and a 304 need
+//! no schema.
 
 use std::sync::LazyLock;
 
@@ -19,7 +20,8 @@ use crate::request::header::text;
 use crate::response::compression::LongBody;
 use crate::{Api, Status};
 
-/// Media type of the Swagger document in protobuf. Clients ask for it with an `@`, which no media type can have.
+/// Media type of the Swagger document in protobuf. Clients ask for it with an `@`, which no media
+/// type can have.
 const SWAGGER_PROTOBUF: &str = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf";
 
 /// A document that is requested by its hash never changes.

@@ -1,8 +1,9 @@
 //! The writer of OpenAPI documents.
 //!
-//! A document can be many times larger than its definitions, so it is never in memory as a whole. It is an outline with the
-//! built-in kinds, and sections for each custom version, which are written as the client reads. All pieces are cached. One is
-//! written at a time, because that takes about ten times its size.
+//! A document can be many times larger than its definitions, so it is never in memory as a whole.
+//! It is an outline with the built-in kinds, and sections for each custom version, which are
+//! written as the client reads. All pieces are cached. One is written at a time, because that takes
+//! about ten times its size.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -52,7 +53,8 @@ impl From<Bytes> for Piece {
 
 #[derive(Default)]
 pub(crate) struct OpenApiWriter {
-    /// The part of `/openapi/v2` about the built-in kinds. Its size is fixed, and far below what it takes to write it again.
+    /// The part of `/openapi/v2` about the built-in kinds. Its size is fixed, and far below what it
+    /// takes to write it again.
     builtin_swagger: OnceLock<SwaggerFragment>,
     /// By name, with the hash of what can change under that name.
     outlines: Mutex<BTreeMap<String, (String, Slot<Outline>)>>,
@@ -156,7 +158,8 @@ impl OpenApiWriter {
         outline
     }
 
-    /// Runs `write` on a thread when no other one runs. A task of its own takes the lock, so no stalled client holds it.
+    /// Runs `write` on a thread when no other one runs. A task of its own takes the lock, so no
+    /// stalled client holds it.
     async fn in_turn<T: Send + 'static>(
         self: &Arc<Self>,
         write: impl FnOnce(&Self) -> T + Send + 'static,

@@ -1,4 +1,5 @@
-//! Publishes how aggregated API servers recognise clients and masters: `kube-system/extension-apiserver-authentication`.
+//! Publishes how aggregated API servers recognise clients and masters:
+//! `kube-system/extension-apiserver-authentication`.
 
 use api_json::Value;
 use api_kinds::core::config_map::CONFIG_MAP;

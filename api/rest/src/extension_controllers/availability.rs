@@ -1,4 +1,5 @@
-//! Sets the condition `Available` of remote APIs, by their Services and by asking them for discovery.
+//! Sets the condition `Available` of remote APIs, by their Services and by asking them for
+//! discovery.
 
 use std::time::Duration;
 

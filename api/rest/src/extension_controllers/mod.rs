@@ -1,7 +1,8 @@
 //! The controllers that kube-apiserver runs in itself, for the API's extension points.
 //!
-//! They need the dialer and the compiled schemas, and so cannot be pure plans in `server/control/controllers`. Like those they run on the
-//! leader, fenced by its epoch. Each looks at all of its few objects whenever one of them changes.
+//! They need the dialer and the compiled schemas, and so cannot be pure plans in
+//! `server/control/controllers`. Like those they run on the leader, fenced by its epoch. Each looks
+//! at all of its few objects whenever one of them changes.
 
 mod authentication_trust;
 mod availability;
@@ -35,8 +36,8 @@ const RETRY_AFTER_PANIC: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
 impl Api {
-    /// Runs the controllers of APIServices and admission policies, until the future is dropped. An API that stores no default
-    /// objects, as in simulations, runs none.
+    /// Runs the controllers of APIServices and admission policies, until the future is dropped. An
+    /// API that stores no default objects, as in simulations, runs none.
     #[inline(never)] // Boxed, to be compiled in this crate alone.
     pub fn run_extension_controllers(&self, epoch: Option<Epoch>) -> BoxFuture<'_, Infallible> {
         Box::pin(async move {

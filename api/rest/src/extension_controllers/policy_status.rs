@@ -1,4 +1,5 @@
-//! Type-checks each generation of a ValidatingAdmissionPolicy, and puts the warnings into its status.
+//! Type-checks each generation of a ValidatingAdmissionPolicy, and puts the warnings into its
+//! status.
 
 use api_kinds::admission_registration::validating_policy::VALIDATING_ADMISSION_POLICY;
 use api_types::admissionregistration::{ExpressionWarning, ValidatingAdmissionPolicy};
@@ -19,7 +20,8 @@ async fn reconcile(pass: Pass<'_>) -> Reconciled {
     for policy in pass.all::<ValidatingAdmissionPolicy>(&VALIDATING_ADMISSION_POLICY) {
         let generation = policy.metadata().generation().unwrap_or(0);
         if policy.status().observed_generation().unwrap_or(0) < generation {
-            // The status records the generation, so a policy that panics is not checked again until it changes.
+            // The status records the generation, so a policy that panics is not checked again until
+            // it changes.
             let expression_warnings =
                 contain(Part::Controller, || expression_warnings(&pass.snapshot, &policy))
                     .unwrap_or_else(|panic| {

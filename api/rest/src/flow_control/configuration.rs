@@ -77,14 +77,16 @@ impl Configuration {
             .div_ceil(self.levels.values().map(|level| level.shares).sum::<usize>().max(1))
     }
 
-    /// Sets the limits of the levels when that is due: to its own seats a level that wanted more gets some that others left
-    /// idle. A lender keeps its limit, so it never waits for its seats to come back.
+    /// Sets the limits of the levels when that is due: to its own seats a level that wanted more
+    /// gets some that others left idle. A lender keeps its limit, so it never waits for its seats
+    /// to come back.
     pub(crate) fn share_seats(&self, seats: usize) {
         let mut shared_at = self.shared_at.lock();
         if shared_at.is_some_and(|at| at.elapsed() < BORROWING_PERIOD) {
             return;
         }
-        // A demand from before a change, or from before a quiet time, says nothing about the next period.
+        // A demand from before a change, or from before a quiet time, says nothing about the next
+        // period.
         let is_demand_known =
             shared_at.replace(Instant::now()).is_some_and(|at| at.elapsed() < 2 * BORROWING_PERIOD);
         let (mut idle, mut claims) = (0, Vec::new());

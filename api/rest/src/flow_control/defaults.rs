@@ -85,7 +85,8 @@ pub(crate) fn flow_schemas() -> Vec<Value> {
     ]
 }
 
-/// A stored object with its default spec; `None` when it stays as it is. The shares of an exempt level are the user's.
+/// A stored object with its default spec; `None` when it stays as it is. The shares of an exempt
+/// level are the user's.
 pub(crate) fn reconciled(stored: &Value, default: &Value) -> Option<Value> {
     let is_ours = stored["metadata"]["annotations"][AUTOUPDATE] == "true"
         && default["spec"]["type"] != "Exempt";

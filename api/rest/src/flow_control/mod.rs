@@ -1,5 +1,5 @@
-//! Priority and fairness: a FlowSchema gives a request its priority level and its flow. Each level has a share of the
-//! member's seats, and queues that let its flows take turns.
+//! Priority and fairness: a FlowSchema gives a request its priority level and its flow. Each level
+//! has a share of the member's seats, and queues that let its flows take turns.
 
 pub(crate) mod configuration;
 pub(crate) mod defaults;

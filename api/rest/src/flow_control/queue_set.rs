@@ -1,7 +1,8 @@
 //! The seats and queues of one priority level: shuffle sharding and fair queuing.
 //!
-//! A flow may use a few of the queues, its hand, and takes the shortest: a noisy flow fills its own hand and hardly all of
-//! another's. A free seat goes to the queue that has had the least seat time.
+//! A flow may use a few of the queues, its hand, and takes the shortest: a noisy flow fills its own
+//! hand and hardly all of another's. A free seat goes to the queue that has had the least seat
+//! time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -58,7 +59,8 @@ pub(crate) struct QueueSet {
     peak_demand: usize,
     /// Only those with requests.
     queues: BTreeMap<u64, Queue>,
-    /// The seat time of the queue that was served last. A queue that was idle begins there: it has saved nothing up.
+    /// The seat time of the queue that was served last. A queue that was idle begins there: it has
+    /// saved nothing up.
     virtual_time: Duration,
     tickets: u64,
 }
@@ -157,7 +159,8 @@ impl QueueSet {
     }
 }
 
-/// The distinct queues of a flow, ascending: each digit of its hash picks one of those that are left.
+/// The distinct queues of a flow, ascending: each digit of its hash picks one of those that are
+/// left.
 fn shuffle_shard(mut flow: u64, queuing: Queuing) -> Vec<u64> {
     let mut hand = Vec::new();
     for left in (queuing.queues.saturating_sub(queuing.hand_size) + 1..=queuing.queues).rev() {

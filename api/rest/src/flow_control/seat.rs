@@ -1,4 +1,5 @@
-//! A request's way through flow control: it is classified, waits for a seat, and holds that while it is served.
+//! A request's way through flow control: it is classified, waits for a seat, and holds that while
+//! it is served.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +29,8 @@ pub(crate) struct Classification {
 }
 
 impl Classification {
-    /// `None` for a request that flow control leaves alone: streams other than watches, and what no schema matches.
+    /// `None` for a request that flow control leaves alone: streams other than watches, and what no
+    /// schema matches.
     pub(crate) fn of(api: &Api, identity: &Identity, attributes: Attributes<'_>) -> Option<Self> {
         let seats = api.flow_control.seats;
         if seats == 0 || (attributes.is_long_running() && attributes.verb != "watch") {
@@ -44,7 +46,8 @@ impl Classification {
         Some(Self { schema: schema.clone(), level_uid: level.uid.clone(), queues })
     }
 
-    /// Waits for a seat, for at most a quarter of the request's time as in kube-apiserver. An exempt request needs none.
+    /// Waits for a seat, for at most a quarter of the request's time as in kube-apiserver. An
+    /// exempt request needs none.
     pub(crate) async fn take_seat(&self, deadline: Instant) -> Result<Option<Seat>, Status> {
         let Some((queues, flow)) = &self.queues else {
             self.schema.dispatched.inc();
@@ -87,8 +90,8 @@ impl Classification {
     }
 }
 
-/// A place in a queue, then a seat. It is given back when it is dropped, and at the request's deadline at the latest: a
-/// client that sends or reads slowly does not keep it.
+/// A place in a queue, then a seat. It is given back when it is dropped, and at the request's
+/// deadline at the latest: a client that sends or reads slowly does not keep it.
 pub(crate) struct Seat {
     queues: Arc<Mutex<QueueSet>>,
     schema: Arc<FlowSchema>,
@@ -98,7 +101,8 @@ pub(crate) struct Seat {
 }
 
 impl Seat {
-    /// Holds the seat until the response begins; for a list, whose work is done while it streams, until it ends.
+    /// Holds the seat until the response begins; for a list, whose work is done while it streams,
+    /// until it ends.
     pub(crate) async fn hold(
         self,
         is_list: bool,

@@ -139,8 +139,8 @@ fn validate(resource: &Resource<'_>, review: &Value) -> Result<(), Status> {
     }
 }
 
-/// The user that a review asks about, in the groups that it names and no others. A stock kubelet asks about a removed
-/// master as about any other, for it knows no revocations.
+/// The user that a review asks about, in the groups that it names and no others. A stock kubelet
+/// asks about a removed master as about any other, for it knows no revocations.
 fn subject(api: &Api, spec: &Value) -> Identity {
     let identity =
         Identity { has_all_groups: true, ..Identity::described_by(text(spec, "user"), spec) };

@@ -1,4 +1,5 @@
-//! ComponentStatus, which `kubectl get cs` shows. The three components are parts of the leader, and healthy while there is one.
+//! ComponentStatus, which `kubectl get cs` shows. The three components are parts of the leader, and
+//! healthy while there is one.
 
 use api_json::{Value, json};
 use axum::response::Response;

@@ -28,7 +28,8 @@ use crate::{Api, Identity, Status, StatusReason, custom, service_allocator};
 
 /// How many generated names are tried, as in kube-apiserver.
 const NAMES_MAX: usize = 8;
-/// Bytes of `generateName` that are kept before the suffix of five characters: the whole is a DNS label of 63.
+/// Bytes of `generateName` that are kept before the suffix of five characters: the whole is a DNS
+/// label of 63.
 const GENERATE_BASE_MAX: usize = 58;
 
 pub(crate) async fn serve(
@@ -52,7 +53,8 @@ pub(crate) async fn run(api: &Api, context: &Context, object: Value) -> Result<W
     create(api, context, object, Ownership::Update).await
 }
 
-/// Creates an object by server-side apply (KEP-555): its manager owns what the configuration names, with the operation Apply.
+/// Creates an object by server-side apply (KEP-555): its manager owns what the configuration names,
+/// with the operation Apply.
 pub(crate) async fn run_applied(
     api: &Api,
     context: &Context,
@@ -120,7 +122,8 @@ async fn create(
     }
 }
 
-/// NamespaceAutoProvision: creates the namespace of a request if it is missing, in the server's name.
+/// NamespaceAutoProvision: creates the namespace of a request if it is missing, in the server's
+/// name.
 fn provision_namespace<'a>(
     api: &'a Api,
     context: &'a Context,
@@ -155,7 +158,8 @@ fn generated_base(object: &Value) -> Option<&str> {
     (!is_named && !base.is_empty()).then(|| &base[..base.floor_char_boundary(GENERATE_BASE_MAX)])
 }
 
-/// The name of an object before its creation. Generates it if needed, without a check whether it is free.
+/// The name of an object before its creation. Generates it if needed, without a check whether it is
+/// free.
 pub(crate) fn name(api: &Api, object: &mut Value) -> String {
     if let Some(name) = generated_base(object).map(|base| format!("{base}{}", api.config.suffix()))
     {
@@ -186,7 +190,8 @@ fn already_exists(api: &Api, context: &Context, name: &str) -> Status {
     status
 }
 
-/// Writes the managedFields of a new object: into the object if it was applied, else as text to be spliced in.
+/// Writes the managedFields of a new object: into the object if it was applied, else as text to be
+/// spliced in.
 fn managed_fields_of_new(
     api: &Api,
     context: &Context,
@@ -195,7 +200,8 @@ fn managed_fields_of_new(
     now_us: i64,
 ) -> Result<Option<Vec<u8>>, Status> {
     let kind = context.kind;
-    // The scheduler and the controllers record several events for each pod, and nobody applies them.
+    // The scheduler and the controllers record several events for each pod, and nobody applies
+    // them.
     if context.trusted && kind.builtin_name() == "Event" {
         return Ok(None);
     }
@@ -222,7 +228,8 @@ fn managed_fields_of_new(
     Ok(None)
 }
 
-/// Sets the namespace of the path, or refuses an object with another. A cluster-wide object loses its own.
+/// Sets the namespace of the path, or refuses an object with another. A cluster-wide object loses
+/// its own.
 fn resolve_namespace(context: &mut Context, object: &mut Value) -> Result<(), Status> {
     if !context.kind.namespaced() {
         metadata(object).remove("namespace");
@@ -313,8 +320,8 @@ async fn try_create(
     }
 }
 
-/// All that a creation holds while it waits for its commit. The object is freed before, so the next request finds that memory in the
-/// processor's cache.
+/// All that a creation holds while it waits for its commit. The object is freed before, so the next
+/// request finds that memory in the processor's cache.
 struct Prepared {
     name: Text,
     encoded: EncodedObject,
@@ -365,7 +372,8 @@ async fn prepare(
     let request = Request::create(context, name);
     stage::DEFAULTS.run(|| {
         kind.strategy.default_enabled(&mut object, gates, |object| ty.default(object));
-        // A controller copies a stored template. Without a field of it, a ReplicaSet would never match its Deployment.
+        // A controller copies a stored template. Without a field of it, a ReplicaSet would never
+        // match its Deployment.
         if context.epoch.is_none() {
             (kind.strategy.drop_disabled)(&mut object, None, gates);
             warnings.extend((kind.strategy.unprepared_warnings)(&object));

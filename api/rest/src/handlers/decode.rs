@@ -34,8 +34,8 @@ pub(crate) fn body(incoming: &RequestBody) -> Result<parse::Parsed, Status> {
     }
 }
 
-/// Decodes the body of a subresource or a review, which is an object of the type with this name. Returns it with warnings about
-/// dropped fields.
+/// Decodes the body of a subresource or a review, which is an object of the type with this name.
+/// Returns it with warnings about dropped fields.
 pub(crate) fn of_type(
     name: &str,
     incoming: &RequestBody,
@@ -55,7 +55,8 @@ pub(crate) fn of_type(
     Ok((object, warnings))
 }
 
-/// As [`of_type`], for the body of a subresource, which must not name another namespace than its path.
+/// As [`of_type`], for the body of a subresource, which must not name another namespace than its
+/// path.
 pub(crate) fn of_subresource<T: View>(
     context: &Context,
     name: &str,

@@ -1,4 +1,5 @@
-//! DELETE of one object: at once, or by a deletionTimestamp when finalizers or a grace period delay it.
+//! DELETE of one object: at once, or by a deletionTimestamp when finalizers or a grace period delay
+//! it.
 
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ use crate::storage::retry::{self, AnswerBasis};
 use crate::storage::write::{WriteError, metadata, propose, put_terminating};
 use crate::{Api, Status, custom, service_allocator};
 
-/// The deletion timestamp is at most this far ahead: the 292 years that a duration has in Kubernetes.
+/// The deletion timestamp is at most this far ahead: the 292 years that a duration has in
+/// Kubernetes.
 const GRACE_MAX_S: i64 = i64::MAX / 1_000_000_000;
 
 /// `metav1.DeleteOptions`
@@ -172,7 +174,8 @@ pub(crate) async fn run(
     }
 }
 
-/// Deletes an object, also one that [`run`] refuses: in Kubernetes a delete of a collection includes it.
+/// Deletes an object, also one that [`run`] refuses: in Kubernetes a delete of a collection
+/// includes it.
 pub(super) async fn delete(
     api: &Api,
     context: &Context,
@@ -265,8 +268,9 @@ async fn remove_or_mark(
     Ok((Deleted::Gone(gone), AnswerBasis::Committed))
 }
 
-/// Stores a pod as terminating just before its removal, because other controllers wait for that state. Returns `None` if the
-/// store has no room for the write: a full store must still accept the deletion.
+/// Stores a pod as terminating just before its removal, because other controllers wait for that
+/// state. Returns `None` if the store has no room for the write: a full store must still accept the
+/// deletion.
 async fn write_mark(
     api: &Api,
     context: &Context,
@@ -286,7 +290,8 @@ async fn write_mark(
     }
 }
 
-/// Begins the deletion of an object. Namespaces and definitions get no grace period and keep their generation.
+/// Begins the deletion of an object. Namespaces and definitions get no grace period and keep their
+/// generation.
 fn mark_terminating(kind: &Kind, object: &mut Value, grace_s: i64, now_us: i64) {
     if kind.is(&NAMESPACE) {
         object["status"]["phase"] = "Terminating".into();
@@ -307,7 +312,8 @@ fn set_grace_period(object: &mut Value, grace_s: i64, now_us: i64) {
     object["metadata"]["deletionGracePeriodSeconds"] = grace_s.into();
 }
 
-/// A shorter grace period counts from the first deletion. One that has passed becomes 1 s, so that the node still stops the pod.
+/// A shorter grace period counts from the first deletion. One that has passed becomes 1 s, so that
+/// the node still stops the pod.
 fn shorten_grace_period(object: &mut Value, grace_s: i64, now_us: i64) {
     let Some(current_s) = object["metadata"]["deletionGracePeriodSeconds"].as_i64() else { return };
     if grace_s >= current_s {
@@ -367,8 +373,8 @@ fn grace_s(context: &Context, old: &Value, options: &DeleteOptions) -> i64 {
     left.map_or(asked, |left| asked.min(left))
 }
 
-/// Sets the garbage collector's finalizer for the propagation policy. Without a policy an existing finalizer stays, and
-/// otherwise the default of the kind applies.
+/// Sets the garbage collector's finalizer for the propagation policy. Without a policy an existing
+/// finalizer stays, and otherwise the default of the kind applies.
 fn set_propagation(kind: &Kind, object: &mut Value, options: &DeleteOptions) {
     // The garbage collector ignores Events, so it would never remove its finalizer.
     if kind.builtin_name() == "Event" {

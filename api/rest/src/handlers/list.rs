@@ -20,13 +20,15 @@ use crate::storage::read;
 use crate::storage::selection_predicate::SelectionPredicate;
 use crate::{Api, Status, StatusReason};
 
-/// A page ends after this many bytes of objects that have changed since its revision: it is their only user.
+/// A page ends after this many bytes of objects that have changed since its revision: it is their
+/// only user.
 const OLD_VERSION_BYTES_MAX: usize = 8 << 20;
 
 /// The revision of a continue token that goes on at the newest revision.
 const NEWEST: u64 = 0;
 
-/// How long the pages of one list can be read, as Kubernetes documents it. The history is kept at least as long.
+/// How long the pages of one list can be read, as Kubernetes documents it. The history is kept at
+/// least as long.
 const TOKEN_LIFETIME_US: i64 = 300_000_000;
 
 /// A `continue` token: the revision of the list, and the last key sent.
@@ -163,8 +165,8 @@ pub(crate) async fn page(
     Ok(Page { items, revision: snapshot.revision(), next, remaining })
 }
 
-/// Whether a list is of exactly the revision that it names. The first page of a list is by default, so that all pages are of one
-/// revision.
+/// Whether a list is of exactly the revision that it names. The first page of a list is by default,
+/// so that all pages are of one revision.
 fn is_exact(query: &Query) -> bool {
     query.resource_version_match.as_deref().map_or(query.limit > 0, |how| how == "Exact")
 }

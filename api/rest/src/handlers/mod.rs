@@ -1,4 +1,5 @@
-//! Handlers, one verb a file. Each works on a [`crate::request::Context`], so that HTTP and controllers share it.
+//! Handlers, one verb a file. Each works on a [`crate::request::Context`], so that HTTP and
+//! controllers share it.
 
 mod access_review;
 pub(crate) mod component_status;

@@ -1,7 +1,7 @@
 //! GET `/network/pods`: all pods, reduced to what NetworkPolicies select by, as a list or a watch.
 //!
-//! A node needs the labels and addresses of other nodes' pods, but may not read these pods. Most changes of a pod leave the
-//! reduced form as it is, and are not sent.
+//! A node needs the labels and addresses of other nodes' pods, but may not read these pods. Most
+//! changes of a pod leave the reduced form as it is, and are not sent.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -90,7 +90,8 @@ fn line(event: &Event) -> Option<String> {
     Some(format!("{}\n", json!({"type": kind, "object": pod})))
 }
 
-/// `None` for a pod that has no place in the pod network. One that has ended keeps an address in its status that is reused.
+/// `None` for a pod that has no place in the pod network. One that has ended keeps an address in
+/// its status that is reused.
 fn reduce(entry: &Entry) -> Option<Value> {
     let pod = decode(&POD, entry).ok()?;
     let (metadata, spec, status) = (&pod["metadata"], &pod["spec"], &pod["status"]);

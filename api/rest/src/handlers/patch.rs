@@ -240,7 +240,8 @@ fn duplicates(context: &Context, duplicates: &[parse::Duplicate]) -> Result<Vec<
     }
 }
 
-/// Patches an object, or one of its subresources, for a controller: a uid in the patch is a precondition.
+/// Patches an object, or one of its subresources, for a controller: a uid in the patch is a
+/// precondition.
 pub(crate) async fn run(
     api: &Api,
     context: &Context,
@@ -299,7 +300,8 @@ async fn try_run(
 }
 
 impl Patch {
-    /// The patched object, and warnings about dropped fields. Only a server-side apply writes managedFields.
+    /// The patched object, and warnings about dropped fields. Only a server-side apply writes
+    /// managedFields.
     pub(crate) fn apply_to(
         &self,
         ty: ObjectType<'_>,
@@ -393,7 +395,8 @@ fn apply_error(config: &Value, error: &ApplyError) -> Status {
     }
 }
 
-/// The part of a configuration that the resource may write: everything but status, or the subresource's own part.
+/// The part of a configuration that the resource may write: everything but status, or the
+/// subresource's own part.
 fn relevant_part(ty: ObjectType<'_>, config: &Value, subresource: &str) -> Value {
     let mut config = config.clone();
     let Value::Object(parts) = &mut config else { return config };

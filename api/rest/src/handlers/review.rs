@@ -1,4 +1,5 @@
-//! Reviews: TokenReview, SubjectAccessReview and the like, virtual kinds that are answered and not stored.
+//! Reviews: TokenReview, SubjectAccessReview and the like, virtual kinds that are answered and not
+//! stored.
 
 use std::time::Instant;
 

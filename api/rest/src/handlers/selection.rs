@@ -12,10 +12,12 @@ use crate::response::items::{self, BATCH_BYTES, Convert, Items};
 use crate::storage::selection_predicate::SelectionPredicate;
 use crate::{Api, Status, custom};
 
-/// The first `wanted` candidates that the filter selects. Selectors see custom objects as they are served.
+/// The first `wanted` candidates that the filter selects. Selectors see custom objects as they are
+/// served.
 ///
-/// Objects are converted here, so that a broken webhook fails the request before its response begins. Of more than a batch, only
-/// the cache keeps the results: those that it drops are converted again, and a failure then ends the response.
+/// Objects are converted here, so that a broken webhook fails the request before its response
+/// begins. Of more than a batch, only the cache keeps the results: those that it drops are
+/// converted again, and a failure then ends the response.
 pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
     api: &Arc<Api>,
     context: &Context,
@@ -87,7 +89,8 @@ pub(super) async fn select<'s, I: Iterator<Item = &'s Arc<Entry>>>(
 fn converter(api: Arc<Api>, version: CustomVersion, account: Account) -> Convert {
     Arc::new(move |mut batch| {
         let (api, version, account) = (api.clone(), version.clone(), account.clone());
-        // In a task of its own: a response is polled only when there is room, so it would wait for this reservation forever.
+        // In a task of its own: a response is polled only when there is room, so it would wait for
+        // this reservation forever.
         let mut task = tokio::task::JoinSet::new();
         task.spawn(async move {
             custom::cut_to_batch(&version, &mut batch);

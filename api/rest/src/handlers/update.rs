@@ -38,8 +38,8 @@ pub(crate) struct Change<'a> {
     pub(crate) make: &'a (dyn Fn(&Value) -> Result<Value, Status> + Send + Sync),
     /// Whether `make` has written managedFields itself (apply).
     pub(crate) tracked: bool,
-    /// Whether a client patches the object. Another uid is an invalid change then, and a failed precondition in all other updates,
-    /// as in Kubernetes.
+    /// Whether a client patches the object. Another uid is an invalid change then, and a failed
+    /// precondition in all other updates, as in Kubernetes.
     pub(crate) is_patch: bool,
 }
 
@@ -101,7 +101,8 @@ fn unversioned(kind: &Kind, name: &str) -> Status {
     Status::invalid_virtual(kind.group, kind.plural, name, &vec![cause])
 }
 
-/// Updates an object. An update that names no revision is repeated when the object has changed meanwhile.
+/// Updates an object. An update that names no revision is repeated when the object has changed
+/// meanwhile.
 pub(crate) async fn run(
     api: &Api,
     context: &Context,
@@ -113,7 +114,8 @@ pub(crate) async fn run(
         .map_err(|error| error.status(context.kind, name))
 }
 
-/// As [`run`], for callers that create an object that does not exist, or whose change converts by `versions`.
+/// As [`run`], for callers that create an object that does not exist, or whose change converts by
+/// `versions`.
 pub(super) async fn try_run(
     api: &Api,
     context: &Context,
@@ -162,7 +164,8 @@ async fn try_update(
     let (strategy, gates) = (&kind.strategy, &api.config.gates);
     strategy.default_enabled(&mut new, gates, |new| ty.default(new));
     let request = Request::update(context, name, change.subresource, &old);
-    // No manager owns what webhooks and policies add. Without them the strategy comes first, so that none owns what it resets.
+    // No manager owns what webhooks and policies add. Without them the strategy comes first, so
+    // that none owns what it resets.
     let tracks_early = !change.tracked && admission::may_mutate(api, &request);
     if tracks_early {
         track_managed_fields(api, &request, versions, &mut new)
@@ -305,8 +308,9 @@ async fn track_managed_fields(
     Ok(())
 }
 
-/// Makes a write none whose only effect is on the times of managers. Defaults, admission and the strategy may undo what looked
-/// like a change when the times were set: `stringData`, an empty map, a list whose items have defaults.
+/// Makes a write none whose only effect is on the times of managers. Defaults, admission and the
+/// strategy may undo what looked like a change when the times were set: `stringData`, an empty map,
+/// a list whose items have defaults.
 fn keep_managers_if_unchanged(old: &Value, new: &mut Value) {
     if let Some(managers) = old["metadata"].get("managedFields")
         && differs_only_in(&["resourceVersion", "managedFields"], new, old)
@@ -316,7 +320,8 @@ fn keep_managers_if_unchanged(old: &Value, new: &mut Value) {
     }
 }
 
-/// Validation of an update. What an earlier release stored is judged with today's defaults, and keeps its faults.
+/// Validation of an update. What an earlier release stored is judged with today's defaults, and
+/// keeps its faults.
 fn validate(
     api: &Api,
     context: &Context,
@@ -327,7 +332,8 @@ fn validate(
 ) -> Causes {
     let ty = context.object_type();
     let mut causes = validate_fields(api, context, subresource, new, old);
-    // The status and other parts are written beside the stored spec, which has no new defaults then.
+    // The status and other parts are written beside the stored spec, which has no new defaults
+    // then.
     if !causes.is_empty() && matches!(subresource, "" | "scale") {
         let mut defaulted = old.clone();
         ty.default(&mut defaulted);
@@ -382,8 +388,9 @@ fn validate_fields(
     causes
 }
 
-/// Whether an update needs no write. One that changes no field still stores a custom object anew that is in an earlier version
-/// or of an earlier schema, and an object whose kind has begun or ceased to be encrypted. A migration encrypts with the current key.
+/// Whether an update needs no write. One that changes no field still stores a custom object anew
+/// that is in an earlier version or of an earlier schema, and an object whose kind has begun or
+/// ceased to be encrypted. A migration encrypts with the current key.
 fn is_unchanged(
     api: &Api,
     context: &Context,
@@ -401,12 +408,14 @@ fn is_unchanged(
         !context.kind.is_custom()
             || parsed(&entry.value()) == parsed(&encoded.stored_at(entry.mod_revision))
     };
-    // Another order of fields is no change. Comparing the bytes first is cheap, and most writes without a change have the same.
+    // Another order of fields is no change. Comparing the bytes first is cheap, and most writes
+    // without a change have the same.
     entry.same_as(&encoded.json)
         || (differs_only_in(&["resourceVersion"], new, old) && is_current())
 }
 
-/// Whether two objects are equal but for some fields of their metadata. Kind and apiVersion may be missing.
+/// Whether two objects are equal but for some fields of their metadata. Kind and apiVersion may be
+/// missing.
 fn differs_only_in(of_metadata: &[&str], new: &Value, old: &Value) -> bool {
     let same = |new: &Value, old: &Value, but: &[&str]| {
         let (Value::Object(new), Value::Object(old)) = (new, old) else { return false };
@@ -419,7 +428,8 @@ fn differs_only_in(of_metadata: &[&str], new: &Value, old: &Value) -> bool {
         && same(&new["metadata"], &old["metadata"], of_metadata)
 }
 
-/// Whether an object is being deleted and this update removes its last finalizer: then it is deleted.
+/// Whether an object is being deleted and this update removes its last finalizer: then it is
+/// deleted.
 fn completes_deletion(kind: &Kind, object: &Value) -> bool {
     let metadata = &object["metadata"];
     metadata["deletionTimestamp"].is_string()
@@ -477,8 +487,8 @@ pub(crate) fn check_name_and_namespace(
     decode::check_namespace(context, object)
 }
 
-/// Metadata that only the server writes stays as it was. `shows_deletion` leaves an attempt to begin a deletion, or to change
-/// its grace period, for validation to refuse.
+/// Metadata that only the server writes stays as it was. `shows_deletion` leaves an attempt to
+/// begin a deletion, or to change its grace period, for validation to refuse.
 fn keep_system_metadata(old: &Value, new: &mut Value, shows_deletion: bool) {
     let metadata = metadata(new);
     metadata.remove("selfLink");

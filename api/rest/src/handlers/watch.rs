@@ -34,7 +34,8 @@ use crate::{Api, Status, custom, quorum};
 
 /// Interval of bookmarks, as in kube-apiserver.
 const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
-/// A watch without `timeoutSeconds` ends after this time, or up to twice as long, as in kube-apiserver.
+/// A watch without `timeoutSeconds` ends after this time, or up to twice as long, as in
+/// kube-apiserver.
 const LIFETIME_MIN: Duration = Duration::from_secs(1800);
 /// Events read from the cursor at a time.
 const BATCH: usize = 256;
@@ -49,8 +50,8 @@ pub(super) struct Watcher {
     cursor: Box<dyn Cursor>,
     filter: SelectionPredicate,
     format: ResponseFormat,
-    /// The objects that the watch begins with, and then the events that are not sent yet. Each is encoded when the client
-    /// reads it, so a watch that is not read holds no copies.
+    /// The objects that the watch begins with, and then the events that are not sent yet. Each is
+    /// encoded when the client reads it, so a watch that is not read holds no copies.
     initial: Items,
     pending: VecDeque<Pending>,
     bookmarks: bool,
@@ -188,8 +189,8 @@ fn open_cursor(
     }
 }
 
-/// The revision after which a watch starts, and its initial objects: all that exist when the client names no revision or 0,
-/// unless `sendInitialEvents` says otherwise.
+/// The revision after which a watch starts, and its initial objects: all that exist when the client
+/// names no revision or 0, unless `sendInitialEvents` says otherwise.
 async fn start_position(
     api: &Arc<Api>,
     context: &Context,
@@ -306,7 +307,8 @@ impl Watcher {
                 self.open_watch.reached(batch.progress);
             }
             Err(error) => {
-                // A member that stops, or has no quorum, ends its watches without an error: clients resume on another member.
+                // A member that stops, or has no quorum, ends its watches without an error: clients
+                // resume on another member.
                 if let WatchError::Compacted { .. } = &error {
                     self.pending
                         .push_back(Pending::Error(Box::new(Status::from_watch_error(&error))));
@@ -333,7 +335,8 @@ impl Watcher {
         }
     }
 
-    /// Queues an event as this watch sees it: an object that begins to match is ADDED, one that no longer matches DELETED.
+    /// Queues an event as this watch sees it: an object that begins to match is ADDED, one that no
+    /// longer matches DELETED.
     fn event(&mut self, event: &Event) {
         let selects = |entry: &Arc<Entry>| self.filter.selects(self.kind, entry);
         let before = event.previous.as_ref().is_some_and(selects);

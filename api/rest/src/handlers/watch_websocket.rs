@@ -32,7 +32,8 @@ use crate::{Api, Status};
 
 /// Clients send only control frames, which have at most 125 bytes.
 const MESSAGE_BYTES_MAX: usize = 4096;
-/// A message is sent in fragments of this size, because the socket's buffer keeps the size of the largest.
+/// A message is sent in fragments of this size, because the socket's buffer keeps the size of the
+/// largest.
 const FRAGMENT_BYTES: usize = 32 << 10;
 
 type Socket = WebSocketStream<TokioIo<Upgraded>>;
@@ -116,7 +117,8 @@ async fn run(mut socket: Socket, mut events: Delivery<Body>, encoding: Encoding)
     }
 }
 
-/// Sends an event as a message. In protobuf the length prefix of a stream is dropped: messages have their own length.
+/// Sends an event as a message. In protobuf the length prefix of a stream is dropped: messages have
+/// their own length.
 async fn send_event(socket: &mut Socket, event: bytes::Bytes, encoding: Encoding) -> Option<()> {
     let (mut kind, mut rest) = match encoding {
         Encoding::Protobuf => (Data::Binary, event.slice(4..)),

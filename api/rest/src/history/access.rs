@@ -23,8 +23,8 @@ pub(super) fn attributes(key: KeyParts<'_>, is_named: bool) -> Attributes<'_> {
 }
 
 impl Table<'_> {
-    /// The first revision at which a user may see these objects. Rights in a namespace begin with its creation: an earlier one
-    /// of the same name was somebody else's.
+    /// The first revision at which a user may see these objects. Rights in a namespace begin with
+    /// its creation: an earlier one of the same name was somebody else's.
     pub(super) async fn first_visible(
         &self,
         identity: &Identity,
@@ -39,7 +39,8 @@ impl Table<'_> {
         namespace.map(|entry| entry.create_revision).ok_or_else(|| earlier_namespace(identity, of))
     }
 
-    /// `get` is enough for one name. Without a name the history tells which objects there are, as `list` does.
+    /// `get` is enough for one name. Without a name the history tells which objects there are, as
+    /// `list` does.
     async fn check_read(&self, identity: &Identity, of: Attributes<'_>) -> Result<(), Status> {
         self.check(identity, "history", of).await?;
         if !of.name.is_empty() && self.check(identity, "get", of).await.is_ok() {

@@ -1,9 +1,10 @@
 //! The history's size limit, shared between namespaces and users.
 //!
-//! When the history is full, the leader measures it and frees a quarter, by purging the oldest changes of the busiest objects.
-//! Namespaces that hold more than a quarter pay first, then such users, then the largest namespaces (max-min fairness). Only if that
-//! fails does it drop the oldest changes of the cluster. So a flood of writes erases neither the history of other namespaces, nor
-//! the writer's traces on other objects.
+//! When the history is full, the leader measures it and frees a quarter, by purging the oldest
+//! changes of the busiest objects. Namespaces that hold more than a quarter pay first, then such
+//! users, then the largest namespaces (max-min fairness). Only if that fails does it drop the
+//! oldest changes of the cluster. So a flood of writes erases neither the history of other
+//! namespaces, nor the writer's traces on other objects.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
@@ -18,11 +19,13 @@ use crate::{Api, Status};
 
 /// What a change counts for beside its texts and its version, as in the recorder.
 const OVERHEAD_BYTES: usize = 128;
-/// A measurement keeps the sizes of at most this many objects, about 20 MiB. Beyond it, it forgets the smaller half.
+/// A measurement keeps the sizes of at most this many objects, about 20 MiB. Beyond it, it forgets
+/// the smaller half.
 const OBJECTS_MAX: usize = 100_000;
 /// A log entry with this many purges has at most about 250 KiB.
 const PURGES_PER_ENTRY: usize = 100;
-/// Purges are enough if they leave this fraction of the budget free. Half of [`OBJECTS_MAX`] tiny objects free as much of 2 GiB.
+/// Purges are enough if they leave this fraction of the budget free. Half of [`OBJECTS_MAX`] tiny
+/// objects free as much of 2 GiB.
 const ROOM_DIVISOR: u64 = 128;
 
 /// The size of the history in bytes.
@@ -148,7 +151,8 @@ fn namespace(key: &Bytes) -> Bytes {
     key.slice_ref(namespace_of(key).unwrap_or_default())
 }
 
-/// Shrinks the history to about three quarters of the budget, and returns the size that is left of the first `written` bytes.
+/// Shrinks the history to about three quarters of the budget, and returns the size that is left of
+/// the first `written` bytes.
 pub(super) async fn shrink(api: &Api, budget: u64, written: u64) -> Result<u64, Status> {
     let share = budget / 4;
     let goal = budget - share;
@@ -199,7 +203,8 @@ async fn purge(api: &Api, cuts: Vec<(Bytes, u64)>, kept_from: u64) -> Result<u64
     Ok(freed)
 }
 
-/// The oldest changes that have `wanted` bytes together, and that end before the offset `kept_from`.
+/// The oldest changes that have `wanted` bytes together, and that end before the offset
+/// `kept_from`.
 async fn oldest(
     api: &Api,
     key: Option<Bytes>,
@@ -224,7 +229,8 @@ async fn oldest(
     .await
 }
 
-/// Visits the changes of an object or of the cluster with their sizes, oldest first, in short reads.
+/// Visits the changes of an object or of the cluster with their sizes, oldest first, in short
+/// reads.
 async fn fold<T: Default + Send + 'static>(
     api: &Api,
     key: Option<Bytes>,

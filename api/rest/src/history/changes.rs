@@ -24,11 +24,13 @@ use crate::{Api, Identity, Status, response};
 const LIMIT_DEFAULT: usize = 500;
 /// A larger `limit` is cut to this.
 const LIMIT_MAX: usize = 5000;
-/// A page ends after so many reads, however few changes matched: a request takes a fraction of a second.
+/// A page ends after so many reads, however few changes matched: a request takes a fraction of a
+/// second.
 const BATCHES_MAX: usize = 40;
 /// About the memory of a change without its objects, as it is read and as JSON.
 const CHANGE_BYTES: usize = 1 << 10;
-/// The changes of one object lie far apart, and each is a read of the disk. So many threads wait for those together.
+/// The changes of one object lie far apart, and each is a read of the disk. So many threads wait
+/// for those together.
 const READERS: usize = 11;
 /// The [cuts](HistoryReader::cuts) that each of them passes: together just over a page of changes.
 const CUTS_PER_READER: usize = 3;
@@ -216,7 +218,8 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
         };
         let ((found, more), wanted) =
             (selection.read(&table, after, last).await?, limit - items.count);
-        // Only visible changes count towards the limit: otherwise `continue` would tell when a user changed hidden objects.
+        // Only visible changes count towards the limit: otherwise `continue` would tell when a user
+        // changed hidden objects.
         let mut shown =
             only_visible(&table, identity, &selection, found, wanted + 1, &mut visible).await;
         let more = shown.get(wanted).map(|change| change.revision - 1).or(more);
@@ -245,7 +248,8 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     Ok(response::json(StatusCode::OK, body, &[]))
 }
 
-/// The first `count_max` changes that a user may see. `known` has the first visible revision by group, resource and namespace.
+/// The first `count_max` changes that a user may see. `known` has the first visible revision by
+/// group, resource and namespace.
 async fn only_visible(
     table: &Table<'_>,
     identity: &Identity,
@@ -297,7 +301,8 @@ impl Items {
                 continue;
             }
             let Some(key) = KeyParts::of(&change.key) else { continue };
-            // The live object has the uid too, if it is the same one. Whether a version can be decrypted, only that one tells.
+            // The live object has the uid too, if it is the same one. Whether a version can be
+            // decrypted, only that one tells.
             let live = reader.live().get(&change.key);
             let same = live.filter(|live| {
                 !has_objects && !live.is_sealed() && live.create_revision <= change.revision

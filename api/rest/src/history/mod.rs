@@ -1,4 +1,5 @@
-//! The history of objects, served: the list of changes, the API at a past moment, purges, and the leader's upkeep.
+//! The history of objects, served: the list of changes, the API at a past moment, purges, and the
+//! leader's upkeep.
 
 mod access;
 mod budget;

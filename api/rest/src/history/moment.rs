@@ -34,7 +34,8 @@ impl Moment {
         }
     }
 
-    /// Its revision. For a time before the history begins, that is a revision before the first change.
+    /// Its revision. For a time before the history begins, that is a revision before the first
+    /// change.
     pub(super) fn revision(self, reader: &mut HistoryReader<'_>) -> Result<Revision, Status> {
         match self {
             Self::Time(ms) => match &reader.revisions_at(ms)?[..] {

@@ -80,7 +80,8 @@ impl<'a> Past<'a> {
         if self.revision >= first { Ok(()) } else { Err(earlier_namespace(identity, of)) }
     }
 
-    /// The CustomResourceDefinitions whose names begin with `name`; the present ones if they have no history.
+    /// The CustomResourceDefinitions whose names begin with `name`; the present ones if they have
+    /// no history.
     pub(crate) async fn definitions(&self, name: &str) -> Result<Snapshot, Status> {
         let (prefix, mut entries, mut after) =
             (CUSTOM_RESOURCE_DEFINITION.key("", name), Vec::new(), None);

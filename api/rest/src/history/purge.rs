@@ -26,7 +26,8 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
         return Err(Status::bad_request(format!("a purge does not take {name}")));
     }
     let table = Table::current(api).await?;
-    // Rights in a namespace are not enough: its administrators must not be able to remove their own traces.
+    // Rights in a namespace are not enough: its administrators must not be able to remove their own
+    // traces.
     for verb in ["history", "purge"] {
         table
             .check(identity, verb, Attributes { namespace: "", ..attributes(parts, true) })
@@ -44,7 +45,8 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     }
 }
 
-/// The revisions of the oldest rows of a key, and how many of them are changes: the first may be what a purge has left.
+/// The revisions of the oldest rows of a key, and how many of them are changes: the first may be
+/// what a purge has left.
 fn oldest(reader: &mut HistoryReader<'_>, key: &[u8]) -> Result<(Vec<Revision>, usize), Status> {
     // The index by key does not reach changes from before a resource was left out.
     let scope = match reader.coverage().floor_of(key) == Some(reader.coverage().floor) {

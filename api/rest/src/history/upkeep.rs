@@ -1,4 +1,5 @@
-//! The upkeep of the history: the leader turns its settings into commands, so that every master keeps the same.
+//! The upkeep of the history: the leader turns its settings into commands, so that every master
+//! keeps the same.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -23,7 +24,8 @@ const SLOW_POLL_EVERY: Duration = Duration::from_millis(500);
 const GAUGE_MAX: u64 = i64::MAX.unsigned_abs();
 
 impl Api {
-    /// Keeps the history within its settings, for as long as the future is polled. Every master runs it.
+    /// Keeps the history within its settings, for as long as the future is polled. Every master
+    /// runs it.
     #[inline(never)] // Boxed, to be compiled in this crate alone.
     pub fn keep_history(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
@@ -53,7 +55,8 @@ impl Api {
         })
     }
 
-    /// One round of [`Api::keep_history`]. Below feature level 7 each master bounds its own history.
+    /// One round of [`Api::keep_history`]. Below feature level 7 each master bounds its own
+    /// history.
     ///
     /// # Errors
     /// When the history cannot be read, or the command finds no quorum.
@@ -61,7 +64,8 @@ impl Api {
         self.history_round(leads, &mut 0).await
     }
 
-    /// `freed_bytes` is how much of all that was ever recorded was gone when this master last measured the history.
+    /// `freed_bytes` is how much of all that was ever recorded was gone when this master last
+    /// measured the history.
     async fn history_round(&self, leads: bool, freed_bytes: &mut u64) -> Result<(), Status> {
         let table = Table {
             api: self,
@@ -70,7 +74,8 @@ impl Api {
         };
         let (options, now_ms) = (self.config.history.clone(), self.now_us() / 1000);
         if !(self.config.all_keep_history)() {
-            // A cluster that has gone back to a lower level still records changes, and has no command that drops them.
+            // A cluster that has gone back to a lower level still records changes, and has no
+            // command that drops them.
             let read = move |reader: &mut HistoryReader<'_>| match reader.is_whole() {
                 true => last_expired(reader, options.keep, options.budget_bytes, now_ms),
                 false => Ok(None),
@@ -94,7 +99,8 @@ impl Api {
         Ok(())
     }
 
-    /// Sets the metrics. Returns an upper bound of the history's size, and the size of all that was ever recorded.
+    /// Sets the metrics. Returns an upper bound of the history's size, and the size of all that was
+    /// ever recorded.
     async fn measure_history(&self, freed_bytes: u64) -> Result<(u64, u64), Status> {
         let metrics = self.metrics.clone();
         let budget = self.config.history.budget_bytes;
@@ -132,7 +138,8 @@ fn due(
     now_ms: i64,
 ) -> Result<Option<HistoryCommand>, Status> {
     let coverage = reader.coverage();
-    // After an older build all masters drop what this one lacks. Its rows say so only from the next log entry on.
+    // After an older build all masters drop what this one lacks. Its rows say so only from the next
+    // log entry on.
     if coverage.is_on && !reader.is_whole() {
         return Ok(Some(HistoryCommand::Prune {
             through: reader.live().revision(),

@@ -8,7 +8,8 @@ use crate::authorization::{self, Attributes};
 use crate::{Api, Identity, Status};
 
 impl Api {
-    /// Checks that a user, given as a `UserInfo`, may create one of these subresources of a resource.
+    /// Checks that a user, given as a `UserInfo`, may create one of these subresources of a
+    /// resource.
     ///
     /// # Errors
     /// 403 when the user may create none of them.

@@ -1,4 +1,5 @@
-//! Event recorder for controllers: equal events are counted in one object, as client-go's recorder does.
+//! Event recorder for controllers: equal events are counted in one object, as client-go's recorder
+//! does.
 
 use api_json::{Value, json};
 use api_kinds::time::rfc3339;
@@ -26,7 +27,8 @@ pub struct EventReport {
     pub component: String,
 }
 
-/// The name of an event object: equal events have the same, the name of their object with a hash of what they say.
+/// The name of an event object: equal events have the same, the name of their object with a hash of
+/// what they say.
 pub(super) fn name(report: &EventReport) -> String {
     let mut hash: u64 = 0xcbf2_9ce4_8422_2325;
     for part in [&report.uid, &report.reason, &report.message, &report.component] {

@@ -1,4 +1,5 @@
-//! Loopback client: the API in process, for the leader's controllers and scheduler. The same handlers as over HTTP.
+//! Loopback client: the API in process, for the leader's controllers and scheduler. The same
+//! handlers as over HTTP.
 
 mod authorization;
 mod event_recorder;
@@ -32,7 +33,8 @@ pub struct Caller {
     pub epoch: Option<Epoch>,
     /// The call fails after this.
     pub deadline: Instant,
-    /// Whether validation by kind is skipped: for the objects that every cluster has, and nothing else.
+    /// Whether validation by kind is skipped: for the objects that every cluster has, and nothing
+    /// else.
     pub trusted: bool,
 }
 
@@ -90,7 +92,8 @@ pub enum Verb {
 }
 
 impl Api {
-    /// Carries out a request and returns the revision of the store with it (0 when nothing was written).
+    /// Carries out a request and returns the revision of the store with it (0 when nothing was
+    /// written).
     ///
     /// # Errors
     /// As over HTTP.
@@ -185,7 +188,8 @@ impl Api {
         })
     }
 
-    /// The name that an object will have after its creation. It is generated if the object has only a `generateName`.
+    /// The name that an object will have after its creation. It is generated if the object has only
+    /// a `generateName`.
     pub fn name(&self, object: &mut Value) -> String {
         create::name(self, object)
     }

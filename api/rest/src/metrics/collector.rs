@@ -1,4 +1,5 @@
-//! Metrics that are read when they are scraped: flow control, aggregated APIs, and the numbers of stored objects.
+//! Metrics that are read when they are scraped: flow control, aggregated APIs, and the numbers of
+//! stored objects.
 
 use std::fmt;
 use std::sync::Arc;

@@ -8,7 +8,8 @@ use prometheus_client::registry::Registry;
 /// The size and age of the history. All are 0 while none is kept.
 #[derive(Debug, Default)]
 pub struct HistoryMetrics {
-    /// An upper bound: only the leader subtracts what was purged, and only once the history was full.
+    /// An upper bound: only the leader subtracts what was purged, and only once the history was
+    /// full.
     pub size_bytes: Gauge<u64, AtomicU64>,
     /// The size at which changes are dropped.
     pub budget_bytes: Gauge<u64, AtomicU64>,

@@ -84,7 +84,8 @@ pub struct Metrics {
     durations: PrunableFamily<RequestLabels, Histogram>,
     objectives: PrunableFamily<RequestLabels, Histogram>,
     in_flight: Family<InFlightLabels, Gauge>,
-    /// A counter, declared as a gauge: in OpenMetrics a counter would clash with the gauge of the same name without `_total`.
+    /// A counter, declared as a gauge: in OpenMetrics a counter would clash with the gauge of the
+    /// same name without `_total`.
     pub(crate) aggregated_api_outages: Family<[(&'static str, String); 2], Gauge>,
     answered: AtomicU64,
     failed: AtomicU64,
@@ -168,7 +169,8 @@ impl Metrics {
             .register_collector(Box::new(WatchCollector { watches: self.watches.clone(), store }));
     }
 
-    /// Removes the series of deleted custom resources, webhooks and policy bindings, for as long as the store lives.
+    /// Removes the series of deleted custom resources, webhooks and policy bindings, for as long as
+    /// the store lives.
     pub fn spawn_pruner(self: Arc<Self>, store: Weak<dyn Store>) {
         tokio::spawn(async move {
             loop {
@@ -277,7 +279,8 @@ impl Drop for InFlightRequest<'_> {
     }
 }
 
-/// Labels of a request. All values come from the kinds that are served, so that clients cannot create new time series.
+/// Labels of a request. All values come from the kinds that are served, so that clients cannot
+/// create new time series.
 fn request_labels(
     method: &Method,
     path: &str,

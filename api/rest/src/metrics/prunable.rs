@@ -1,4 +1,5 @@
-//! A metric family whose labels name objects, and whose series are removed when those objects are deleted.
+//! A metric family whose labels name objects, and whose series are removed when those objects are
+//! deleted.
 
 use std::collections::HashSet;
 use std::hash::Hash;

@@ -1,6 +1,7 @@
 //! Processor time of the stages of a create, in all of this process.
 //!
-//! Each stage runs inside a function of its name, by which profilers and `./x bench instructions` find it.
+//! Each stage runs inside a function of its name, by which profilers and `./x bench instructions`
+//! find it.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,8 +13,8 @@ use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
 
-/// One run in so many is timed, for a thread's clock costs a system call. A prime, so that a stage that a create enters
-/// several times is timed at each place.
+/// One run in so many is timed, for a thread's clock costs a system call. A prime, so that a stage
+/// that a create enters several times is timed at each place.
 const SAMPLE_EVERY: u32 = 31;
 
 /// A stage of a create.

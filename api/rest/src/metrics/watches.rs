@@ -75,7 +75,8 @@ impl OpenWatches {
         self.resources.lock().values().map(|of_resource| of_resource.open.len() as u64).sum()
     }
 
-    /// Revisions between the newest and the last one that the slowest watch of any resource has reached.
+    /// Revisions between the newest and the last one that the slowest watch of any resource has
+    /// reached.
     pub(crate) fn lag(&self, revision: u64) -> u64 {
         self.resources
             .lock()

@@ -18,7 +18,8 @@ use crate::dialer::{
     ClientCertificate, CredentialSource, Credentials, DialError, Peer, Proxy, Tls, Trust,
 };
 
-/// The longest answer that is read into memory. The largest honest ones are converted lists and OpenAPI documents.
+/// The longest answer that is read into memory. The largest honest ones are converted lists and
+/// OpenAPI documents.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// As in client-go.
 const RETRIES_MAX: usize = 10;
@@ -82,7 +83,8 @@ impl Endpoint {
         Ok(Self { is_tls, ..Self::new(Location::Host(host.to_owned()), port, path) })
     }
 
-    /// The endpoint of an object with `url` or `service`, and `caBundle`: a webhook's `clientConfig`, an APIService's `spec`.
+    /// The endpoint of an object with `url` or `service`, and `caBundle`: a webhook's
+    /// `clientConfig`, an APIService's `spec`.
     pub fn from_client_config(config: &Value) -> Result<Self, DialError> {
         let service = &config["service"];
         let mut endpoint = match (service["namespace"].as_str(), service["name"].as_str()) {
@@ -106,8 +108,8 @@ impl Endpoint {
         Ok(endpoint.with_clean_path())
     }
 
-    /// Sends the path as client-go does: without empty steps, `.`, `..` and a slash at the end. Go's servers redirect any other
-    /// form.
+    /// Sends the path as client-go does: without empty steps, `.`, `..` and a slash at the end.
+    /// Go's servers redirect any other form.
     #[must_use]
     pub fn with_clean_path(self) -> Self {
         let (path, query) = self.path.split_at(self.path.find('?').unwrap_or(self.path.len()));
@@ -171,7 +173,8 @@ impl Endpoint {
         self
     }
 
-    /// Posts JSON, and returns the body of a successful answer. As client-go, it asks again while the server names a `Retry-After`.
+    /// Posts JSON, and returns the body of a successful answer. As client-go, it asks again while
+    /// the server names a `Retry-After`.
     pub async fn post_json(
         &self,
         api: &Api,
@@ -197,8 +200,8 @@ impl Endpoint {
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
     }
 
-    /// Gets a document, and returns the body of a successful answer. Redirects are followed, within `https`. Each server is
-    /// reached through the environment's proxy for it.
+    /// Gets a document, and returns the body of a successful answer. Redirects are followed, within
+    /// `https`. Each server is reached through the environment's proxy for it.
     pub async fn get(
         &self,
         api: &Api,
@@ -226,7 +229,8 @@ impl Endpoint {
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
     }
 
-    /// Where an answer redirects to. Another server is trusted by the same authorities, and is shown no credentials.
+    /// Where an answer redirects to. Another server is trusted by the same authorities, and is
+    /// shown no credentials.
     fn redirected(&self, response: &Response<Body>) -> Option<Self> {
         let location = response
             .headers()
@@ -258,7 +262,8 @@ impl Endpoint {
         tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(DialError::Timeout))
     }
 
-    /// Sends a request for any path of this server. The answer streams, and the caller limits the time.
+    /// Sends a request for any path of this server. The answer streams, and the caller limits the
+    /// time.
     pub(crate) async fn send(
         &self,
         api: &Api,

@@ -23,8 +23,8 @@ const HOP_BY_HOP: [&str; 8] = [
     "transfer-encoding",
 ];
 
-/// The policy of what tenants serve. It comes on the origin of the API and of `/ui`, where a browser holds credentials; without
-/// `allow-same-origin` it gets an origin of its own.
+/// The policy of what tenants serve. It comes on the origin of the API and of `/ui`, where a
+/// browser holds credentials; without `allow-same-origin` it gets an origin of its own.
 pub(crate) const SANDBOX: &str =
     "sandbox allow-scripts allow-forms allow-popups allow-modals allow-downloads";
 
@@ -60,7 +60,8 @@ pub(crate) fn request(mut request: Request, target: &str) -> Result<Request, Sta
     Ok(request)
 }
 
-/// Waits for the head of an answer, and sandboxes it. Its body streams for as long as both sides like.
+/// Waits for the head of an answer, and sandboxes it. Its body streams for as long as both sides
+/// like.
 pub(crate) async fn response(
     api: &Api,
     sent: impl Future<Output = Result<Response, DialError>>,

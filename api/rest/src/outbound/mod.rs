@@ -1,7 +1,9 @@
-//! Outbound requests: what the API dials for its users. Webhooks, aggregated APIs, kubelets, proxied pods.
+//! Outbound requests: what the API dials for its users. Webhooks, aggregated APIs, kubelets,
+//! proxied pods.
 //!
-//! A [`Dialer`] sends one request to one [`Peer`]; the shell has the one with sockets. An [`Endpoint`] adds what every caller
-//! needs: the lookup of a Service, a timeout, and a size limit. Nothing here follows a redirect.
+//! A [`Dialer`] sends one request to one [`Peer`]; the shell has the one with sockets. An
+//! [`Endpoint`] adds what every caller needs: the lookup of a Service, a timeout, and a size limit.
+//! Nothing here follows a redirect.
 
 mod endpoint;
 pub(crate) mod forward;

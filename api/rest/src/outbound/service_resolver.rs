@@ -1,6 +1,7 @@
 //! The service resolver: a Service's port becomes one of its ready endpoints.
 //!
-//! Masters run no service proxy, so they never dial a cluster IP (kube-apiserver's `--enable-aggregator-routing`).
+//! Masters run no service proxy, so they never dial a cluster IP (kube-apiserver's
+//! `--enable-aggregator-routing`).
 
 use api_json::{Value, json};
 use api_kinds::core::service::SERVICE;

@@ -1,7 +1,9 @@
-//! A tenant's allowance: its open requests on this master, and its account in the pool of request memory.
+//! A tenant's allowance: its open requests on this master, and its account in the pool of request
+//! memory.
 //!
-//! Flow control shares processor time, and lets go of a request when its response begins. The allowance also covers bodies that
-//! arrive slowly, open watches, and responses that are not read. Administrators are no tenant: only their connections are limited.
+//! Flow control shares processor time, and lets go of a request when its response begins. The
+//! allowance also covers bodies that arrive slowly, open watches, and responses that are not read.
+//! Administrators are no tenant: only their connections are limited.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -15,7 +17,8 @@ use raft_state::store::Store;
 
 use crate::{Identity, Status};
 
-/// Open requests and watches of a tenant. An operator has tens, a UI for a hundred people thousands.
+/// Open requests and watches of a tenant. An operator has tens, a UI for a hundred people
+/// thousands.
 const REQUESTS_MAX: usize = 5000;
 /// The limit grows with the cluster, because the pods of a DaemonSet share one identity.
 const REQUESTS_PER_NODE: usize = 32;
@@ -52,13 +55,14 @@ pub(crate) struct RequestMemory {
     _stream: Reservation,
     /// `None` until the body is read.
     pub(crate) body: Mutex<Option<Reservation>>,
-    /// What the stored object that the request changes takes when it is decoded. It is reserved together with the body.
+    /// What the stored object that the request changes takes when it is decoded. It is reserved
+    /// together with the body.
     pub(crate) stored_bytes: usize,
     work: Mutex<Option<Reservation>>,
 }
 
-/// The ServiceAccounts of a namespace are one tenant, for whoever has one of them can usually make more. Those of the
-/// cluster's own components are not.
+/// The ServiceAccounts of a namespace are one tenant, for whoever has one of them can usually make
+/// more. Those of the cluster's own components are not.
 pub(super) fn tenant_name(user: &str) -> &str {
     match user.strip_prefix("system:serviceaccount:") {
         Some(account) if !account.starts_with("kube-system:") => {
@@ -107,7 +111,8 @@ impl Tenants {
 }
 
 impl RequestMemory {
-    /// A connection that has too much open is refused what would stay open, and long heads. Its other requests are served.
+    /// A connection that has too much open is refused what would stay open, and long heads. Its
+    /// other requests are served.
     pub(crate) fn new(
         open: OpenRequest,
         head_bytes: usize,
@@ -142,7 +147,8 @@ impl RequestMemory {
         CURRENT.scope(self.clone(), handler)
     }
 
-    /// Releases the body after the handler has returned, and returns the reservation that covers the response.
+    /// Releases the body after the handler has returned, and returns the reservation that covers
+    /// the response.
     pub(crate) fn finish(&self) -> Reservation {
         self.body.lock().take();
         self.work.lock().take().unwrap_or_else(|| self.account().empty(Stage::Work))
@@ -154,7 +160,8 @@ pub(crate) fn current() -> Option<Arc<RequestMemory>> {
     CURRENT.try_with(Arc::clone).ok()
 }
 
-/// Reserves what the handler works on, until its response is sent. It replaces the request's earlier reservation.
+/// Reserves what the handler works on, until its response is sent. It replaces the request's
+/// earlier reservation.
 pub(crate) async fn reserve_work(bytes: usize) -> Result<(), Status> {
     let Some(request) = current() else { return Ok(()) };
     request.work.lock().take();

@@ -1,4 +1,5 @@
-//! Request bodies: up to kube-apiserver's limit, within the request's time, and with room to decode them.
+//! Request bodies: up to kube-apiserver's limit, within the request's time, and with room to decode
+//! them.
 
 use std::time::Instant;
 
@@ -29,7 +30,8 @@ impl RequestBody {
         Ok(Self { content_type, bytes: Self::read_bytes(request.into_body()).await? })
     }
 
-    /// Reads the bytes alone, and waits for the room to decode them and the object that they change.
+    /// Reads the bytes alone, and waits for the room to decode them and the object that they
+    /// change.
     pub(crate) async fn read_bytes(body: Body) -> Result<Bytes, Status> {
         let Some(request) = allowance::current().filter(|request| request.body.lock().is_none())
         else {

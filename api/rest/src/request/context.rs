@@ -30,7 +30,8 @@ pub(crate) struct Context {
     /// The program with its version, for the history.
     pub(crate) client: String,
     pub(crate) validation: FieldValidation,
-    /// Skips validation by kind, for the objects that every cluster has: their endpoints may be loopback addresses, for example.
+    /// Skips validation by kind, for the objects that every cluster has: their endpoints may be
+    /// loopback addresses, for example.
     pub(crate) trusted: bool,
     /// Set for a request that has skipped the read barrier. Read it by [`Context::unconfirmed`].
     pub(crate) first_attempt: Option<Arc<FirstAttempt>>,

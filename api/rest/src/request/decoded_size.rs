@@ -1,10 +1,12 @@
-//! Estimates of the memory that a handler needs for an object, made from its text before it is decoded.
+//! Estimates of the memory that a handler needs for an object, made from its text before it is
+//! decoded.
 
 use raft_state::Entry;
 
 /// A value with its name or its container, in the three copies that an update has at once.
 const VALUE_BYTES: usize = 160;
-/// The copies of the text: decoded, serialized, in the command, in the log entry, and in the response.
+/// The copies of the text: decoded, serialized, in the command, in the log entry, and in the
+/// response.
 const TEXT_COPIES: usize = 5;
 /// Texts up to this length are not scanned. They count as much as a pod of their length.
 const UNSCANNED_BYTES_MAX: usize = 8 << 10;

@@ -19,8 +19,8 @@ pub(crate) fn split_moment(path: &str) -> (Option<&str>, &str) {
     (Some(moment), path)
 }
 
-/// A path with its percent-encoded characters decoded once, as Go's servers do: an encoded character names the same resource as a
-/// plain one, an encoded slash included.
+/// A path with its percent-encoded characters decoded once, as Go's servers do: an encoded
+/// character names the same resource as a plain one, an encoded slash included.
 pub(crate) fn decode(path: &str) -> Result<Cow<'_, str>, Status> {
     if !path.contains('%') {
         return Ok(Cow::Borrowed(path));
@@ -57,8 +57,8 @@ pub(crate) fn encode(path: &str) -> String {
     utf8_percent_encode(path, ENCODED).to_string()
 }
 
-/// Removes percent-encoding from a request's path where a URI can do without, so that routes beside the API's own, and
-/// traces, see one path for one resource. To the API both forms are the same.
+/// Removes percent-encoding from a request's path where a URI can do without, so that routes beside
+/// the API's own, and traces, see one path for one resource. To the API both forms are the same.
 pub fn plain_path<B>(request: &mut Request<B>) {
     let path = request.uri().path();
     if !path.contains('%') {

@@ -1,4 +1,5 @@
-//! What a request asks for: its path, query, options and body, and the context in which handlers serve it.
+//! What a request asks for: its path, query, options and body, and the context in which handlers
+//! serve it.
 
 pub(crate) mod allowance;
 pub(crate) mod body;

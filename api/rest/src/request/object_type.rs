@@ -1,4 +1,5 @@
-//! The type of the objects of a request: the one place where handlers tell built-in and custom schemas apart.
+//! The type of the objects of a request: the one place where handlers tell built-in and custom
+//! schemas apart.
 
 use api_crd::CustomVersion;
 use api_json::Value;
@@ -76,7 +77,8 @@ impl<'a> ObjectType<'a> {
         }
     }
 
-    /// The findings that need `api/crd`: about a custom object, or about the schemas in a definition.
+    /// The findings that need `api/crd`: about a custom object, or about the schemas in a
+    /// definition.
     pub(crate) fn validate_by_schema(
         self,
         new: &Value,

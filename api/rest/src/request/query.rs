@@ -36,17 +36,20 @@ pub(crate) struct Query {
     /// Only the object with this uid is deleted.
     pub(crate) uid: Option<String>,
     pub(crate) verbose: bool,
-    /// No parameter: authorization has waited for a read index, so this member's snapshot is linearizable.
+    /// No parameter: authorization has waited for a read index, so this member's snapshot is
+    /// linearizable.
     pub(crate) is_confirmed: bool,
     /// No parameter: the request has the extension [`ResumableWatch`].
     pub(crate) is_resumable: bool,
-    /// No parameter: a delete of a collection leaves alone an object that has taken the name of a listed one.
+    /// No parameter: a delete of a collection leaves alone an object that has taken the name of a
+    /// listed one.
     pub(crate) spares_successors: bool,
     /// No parameter: the request's extension.
     pub(crate) page_bytes: Option<PageBytes>,
 }
 
-/// A request extension: a page of a list has at most this many bytes of objects, or one object, and is made in one piece.
+/// A request extension: a page of a list has at most this many bytes of objects, or one object, and
+/// is made in one piece.
 #[derive(Clone, Copy, Debug)]
 pub struct PageBytes(pub usize);
 
@@ -71,7 +74,8 @@ impl PageBytes {
     }
 }
 
-/// A request extension: a watch sends its initial objects in the order of their versions, and then a bookmark.
+/// A request extension: a watch sends its initial objects in the order of their versions, and then
+/// a bookmark.
 #[derive(Clone, Copy, Debug)]
 pub struct ResumableWatch;
 
@@ -159,7 +163,8 @@ impl Query {
     }
 }
 
-/// A request extension: the query string, when it is too long for the URI type, which holds 64 KiB. The HTTP server sets it.
+/// A request extension: the query string, when it is too long for the URI type, which holds 64 KiB.
+/// The HTTP server sets it.
 #[derive(Clone, Debug)]
 pub struct LongQuery(pub String);
 

@@ -17,8 +17,9 @@ pub static HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 /// The header of a response that repeats an earlier outcome.
 pub const REPLAYED: &str = "idempotent-replayed";
 
-/// A request extension: the request is refused if the cluster cannot honor its id. Otherwise it is served with a warning, because
-/// HTTP clients that send the header to every server must work through an upgrade.
+/// A request extension: the request is refused if the cluster cannot honor its id. Otherwise it is
+/// served with a warning, because HTTP clients that send the header to every server must work
+/// through an upgrade.
 #[derive(Clone, Copy)]
 pub struct Required;
 
@@ -27,10 +28,12 @@ const ID_BYTES_MAX: usize = 255;
 
 /// Every form in which a master may have recorded a request's id.
 ///
-/// All forms have the same [`RequestId::key`], so the log applies one attempt even while the feature level or the keys change.
-/// The user's UID is therefore in the digest: the id of a former account of the same name counts as used for another request.
+/// All forms have the same [`RequestId::key`], so the log applies one attempt even while the
+/// feature level or the keys change. The user's UID is therefore in the digest: the id of a former
+/// account of the same name counts as used for another request.
 pub struct IdForms {
-    /// The form of feature level 10. Its digest confirms a guess at the request, which may hold a Secret.
+    /// The form of feature level 10. Its digest confirms a guess at the request, which may hold a
+    /// Secret.
     unkeyed: RequestId,
     /// One form for each key, the active one first.
     keyed: Vec<RequestId>,
@@ -93,7 +96,8 @@ fn hash<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
     std::array::from_fn(|index| whole.as_ref()[index])
 }
 
-/// The refusal of an id while not all masters know request ids: to ignore it would let a retry be applied twice.
+/// The refusal of an id while not all masters know request ids: to ignore it would let a retry be
+/// applied twice.
 pub fn unsupported() -> Status {
     let needed = Feature::RequestIds as u32;
     Status::not_implemented(format!(
@@ -144,7 +148,8 @@ impl IdentifiedWrite {
         Self { id, kind, is_committed: AtomicBool::new(false) }
     }
 
-    /// Whether a write of this kind is the one that the request is for. A request may also write a namespace or a budget.
+    /// Whether a write of this kind is the one that the request is for. A request may also write a
+    /// namespace or a budget.
     pub(crate) fn awaits(&self, kind: &Kind) -> bool {
         self.kind.is(kind) && !self.is_committed()
     }

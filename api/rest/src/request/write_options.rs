@@ -8,7 +8,8 @@ use crate::Status;
 /// The longest name of a field manager, in bytes.
 const MANAGER_BYTES_MAX: usize = 128;
 
-/// Refuses invalid options of a verb. Reads have none of these, and a delete may bring its own in a body.
+/// Refuses invalid options of a verb. Reads have none of these, and a delete may bring its own in a
+/// body.
 pub(crate) fn check(verb: &str, query: &Query) -> Result<(), Status> {
     let kind = match verb {
         "create" => "CreateOptions",

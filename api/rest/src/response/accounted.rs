@@ -1,4 +1,5 @@
-//! The last steps of a response: it counts against its tenant's account until the client has taken it, in its final form.
+//! The last steps of a response: it counts against its tenant's account until the client has taken
+//! it, in its final form.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! gzip compression of responses from 128 KiB on, at the fastest level, as in kube-apiserver (KEP-156).
+//! gzip compression of responses from 128 KiB on, at the fastest level, as in kube-apiserver
+//! (KEP-156).
 
 use std::io::Write;
 

@@ -1,5 +1,5 @@
-//! The objects that a list or a watch has yet to send. They are pointers to stored entries; those that must be converted to the
-//! request's version are converted a batch at a time.
+//! The objects that a list or a watch has yet to send. They are pointers to stored entries; those
+//! that must be converted to the request's version are converted a batch at a time.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! The body of a list, in every form and encoding. Chunks are made as the client reads them, so a list of any length holds a pointer
-//! for each object, and one chunk.
+//! The body of a list, in every form and encoding. Chunks are made as the client reads them, so a
+//! list of any length holds a pointer for each object, and one chunk.
 
 use std::sync::Arc;
 
@@ -29,12 +29,14 @@ use crate::storage::{cached_forms, codec};
 /// Approximate size of the chunks of a body.
 const CHUNK_BYTES: usize = 256 * 1024;
 
-/// Objects measured between two yields to other tasks: the first list in protobuf encodes all of them.
+/// Objects measured between two yields to other tasks: the first list in protobuf encodes all of
+/// them.
 const MEASURED_AT_ONCE: usize = 64;
 
 type EncodeItem = Box<dyn Fn(&Arc<Entry>) -> Bytes + Send + Sync>;
 
-/// A list of up to this many stored bytes is made in one piece. It is the size from which responses are compressed.
+/// A list of up to this many stored bytes is made in one piece. It is the size from which responses
+/// are compressed.
 const WHOLE_BYTES_MAX: usize = 128 * 1024;
 
 /// A response extension: the number of objects in a list.
@@ -107,7 +109,8 @@ pub(crate) async fn respond(
     Ok(response)
 }
 
-/// An object as an item of its list. As in kube-apiserver, only custom objects say their `kind` and `apiVersion` there.
+/// An object as an item of its list. As in kube-apiserver, only custom objects say their `kind` and
+/// `apiVersion` there.
 pub(crate) fn item(kind: &Kind, mut object: Value) -> Value {
     if let Some(fields) = object.as_object_mut().filter(|_| !kind.is_custom()) {
         fields.retain(|name, _| !matches!(name.as_str(), "kind" | "apiVersion"));

@@ -69,13 +69,14 @@ impl Encoding {
 }
 
 impl ResponseFormat {
-    /// Reads an Accept header as Kubernetes does: clauses by quality, then those without wildcards first; of the first
-    /// clause that can be served the first encoding.
+    /// Reads an Accept header as Kubernetes does: clauses by quality, then those without wildcards
+    /// first; of the first clause that can be served the first encoding.
     pub(crate) fn of(accept: Accept<'_>, query: &Query, watches: bool) -> Result<Self, Status> {
         Self::best(accept, query, watches, |_| true)
     }
 
-    /// As [`ResponseFormat::of`], for the objects of a kind. Of custom ones only the metadata has a form in protobuf.
+    /// As [`ResponseFormat::of`], for the objects of a kind. Of custom ones only the metadata has a
+    /// form in protobuf.
     pub(crate) fn of_kind(
         kind: &Kind,
         accept: Accept<'_>,
@@ -168,8 +169,8 @@ fn form(clause: &Clause<'_>, encoding: Encoding, query: &Query) -> Option<Form> 
     }
 }
 
-/// Converts a JSON response to the encoding that the client accepts. Streams are left alone, for their handlers encode them, and
-/// so are types without a protobuf message.
+/// Converts a JSON response to the encoding that the client accepts. Streams are left alone, for
+/// their handlers encode them, and so are types without a protobuf message.
 pub(crate) async fn encode(encoding: Encoding, response: Response) -> Response {
     let is_json = response
         .headers()

@@ -10,7 +10,8 @@ use crate::authorization::request_info::{RequestInfo, parameter};
 use crate::request::header::text;
 use crate::request::query::query_of;
 
-/// Deeper levels are indented no further: an answer must not grow with the square of an object's depth.
+/// Deeper levels are indented no further: an answer must not grow with the square of an object's
+/// depth.
 const DEPTH_MAX: usize = 32;
 
 /// So much is indented at a time: it may grow by a factor of `DEPTH_MAX`.
@@ -19,7 +20,8 @@ const SLICE_BYTES: usize = 16 << 10;
 /// The beginnings of the user agents whose answers people read, as kube-apiserver knows them.
 const INTERACTIVE_AGENTS: [&str; 3] = ["curl", "Wget", "Mozilla/5.0"];
 
-/// Whether the answer to a request is to be indented: objects and discovery are, streams and OpenAPI never.
+/// Whether the answer to a request is to be indented: objects and discovery are, streams and
+/// OpenAPI never.
 pub(crate) fn is_wanted(request: &Request, path: &str) -> bool {
     let user_agent = text(request.headers(), USER_AGENT);
     let is_asked = match parameter(query_of(request), "pretty").filter(|value| !value.is_empty()) {

@@ -1,4 +1,5 @@
-//! Ends lists and watches that their client does not read. They refer to old versions of objects, which would stay in memory.
+//! Ends lists and watches that their client does not read. They refer to old versions of objects,
+//! which would stay in memory.
 
 use std::sync::Arc;
 use std::task::Poll;
@@ -8,7 +9,8 @@ use axum::body::{Body, BodyDataStream};
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
 
-/// A stream is ended when its client has taken nothing for this long, or at most twice as long: the time of a whole request.
+/// A stream is ended when its client has taken nothing for this long, or at most twice as long: the
+/// time of a whole request.
 pub(crate) const STALL_LIMIT: Duration = Duration::from_secs(60);
 
 /// Marks a response that is ended when its client stalls.

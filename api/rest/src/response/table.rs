@@ -104,7 +104,8 @@ impl TablePrinter {
         printer
     }
 
-    /// A Table of rows. `columns` says whether definitions are sent (in a watch, only with the first event).
+    /// A Table of rows. `columns` says whether definitions are sent (in a watch, only with the
+    /// first event).
     pub(crate) fn table(
         &self,
         options: TableOptions,

@@ -2,7 +2,8 @@
 
 use api_json::Value;
 
-/// Deeper values are written on one line: a response must not grow with the square of an object's depth.
+/// Deeper values are written on one line: a response must not grow with the square of an object's
+/// depth.
 const DEPTH_MAX: usize = 16;
 /// YAML allows 1,024 characters in a key without the indicator `?`.
 const SIMPLE_KEY_BYTES_MAX: usize = 1000;

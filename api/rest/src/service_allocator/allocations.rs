@@ -1,4 +1,5 @@
-//! Allocations: keys that are written before the Service that needs them, so that nobody else can have the same.
+//! Allocations: keys that are written before the Service that needs them, so that nobody else can
+//! have the same.
 
 use std::collections::BTreeSet;
 

@@ -21,7 +21,8 @@ use crate::{Api, Status};
 const MANAGED_BY: &str = "ipaddress.kubernetes.io/managed-by";
 const ALLOCATOR: &str = "ipallocator.k8s.io";
 
-/// Settles the families of a Service, and allocates an address of each: the one that it wants, or any.
+/// Settles the families of a Service, and allocates an address of each: the one that it wants, or
+/// any.
 pub(super) async fn allocate(
     api: &Api,
     context: &Context,
@@ -61,7 +62,8 @@ async fn claim(
 ) -> Result<(), Status> {
     let ranges = usable_ranges(api);
     let why = if !ranges.iter().any(|range| has_host(*range, wanted)) {
-        // Kubernetes names the range only in a dry run. Tools learn the range of Services from this message.
+        // Kubernetes names the range only in a dry run. Tools learn the range of Services from this
+        // message.
         match ranges
             .iter()
             .find(|range| context.dry_run && Family::of(range.addr()) == Family::of(wanted))
@@ -106,7 +108,8 @@ async fn draw(
     Err(Status::internal("failed to allocate a serviceIP: range is full"))
 }
 
-/// All addresses of a range, from a random one on. Its lowest come last: they are left to clients that choose (KEP-3070).
+/// All addresses of a range, from a random one on. Its lowest come last: they are left to clients
+/// that choose (KEP-3070).
 fn candidates(range: IpNet, random: u128) -> impl Iterator<Item = IpAddr> {
     let low = (host_count(range) / 16).clamp(16, 256).min(host_count(range));
     let high = host_count(range) - low;

@@ -1,7 +1,8 @@
-//! Cluster IPs and node ports of Services. Each is allocated by a key of its own before the Service that has it is written.
+//! Cluster IPs and node ports of Services. Each is allocated by a key of its own before the Service
+//! that has it is written.
 //!
-//! A command touches one key, so an allocation whose Service was never written stays behind; the manager finds such keys
-//! ([`crate::bootstrap::orphaned_allocations`]).
+//! A command touches one key, so an allocation whose Service was never written stays behind; the
+//! manager finds such keys ([`crate::bootstrap::orphaned_allocations`]).
 
 mod allocations;
 mod cluster_ip;

@@ -11,8 +11,8 @@ use crate::{Api, Status};
 /// Where node ports are allocated: Kubernetes has no kind for them.
 pub(crate) const NODE_PORTS: &str = "/registry/trireme.io/nodeports/";
 
-/// Allocates a node port for each port, and one for the health check. Numbers that the client names come first, so that none of
-/// them is drawn for another port.
+/// Allocates a node port for each port, and one for the health check. Numbers that the client names
+/// come first, so that none of them is drawn for another port.
 pub(super) async fn allocate(
     api: &Api,
     context: &Context,
@@ -100,7 +100,8 @@ fn port_key(number: u64) -> String {
     format!("{NODE_PORTS}{number}")
 }
 
-/// The node port of the same port with another protocol, which a port shares: DNS over UDP and TCP, for example.
+/// The node port of the same port with another protocol, which a port shares: DNS over UDP and TCP,
+/// for example.
 fn of_other_protocol(ports: &[Value], index: usize) -> Option<u64> {
     let port = &ports[index];
     let number = ports
@@ -137,7 +138,8 @@ async fn draw_port(
     Err(Status::internal(format!("failed to allocate {what}: range is full")))
 }
 
-/// Allocates one node port, or returns why it cannot be had. One number may serve several protocols of the same Service.
+/// Allocates one node port, or returns why it cannot be had. One number may serve several protocols
+/// of the same Service.
 async fn allocate_number(
     api: &Api,
     context: &Context,

@@ -14,7 +14,8 @@ use api_types::networking::ServiceCIDR;
 use crate::Api;
 use crate::storage::codec::decode;
 
-/// The ranges of the ServiceCIDR `kubernetes`, which say what families the cluster has. Flags count until it exists.
+/// The ranges of the ServiceCIDR `kubernetes`, which say what families the cluster has. Flags count
+/// until it exists.
 pub(super) fn default_ranges(api: &Api) -> Vec<IpNet> {
     let entry = api.store.snapshot().get(SERVICE_CIDR.key("", "kubernetes").as_bytes()).cloned();
     match entry.and_then(|entry| decode(&SERVICE_CIDR, &entry).ok()) {
@@ -41,7 +42,8 @@ pub(crate) fn api_address(api: &Api) -> IpAddr {
     nth(default_ranges(api).first().copied().unwrap_or(DEFAULT_SERVICE_RANGE), 1)
 }
 
-/// The ServiceCIDR `kubernetes` as this master's flags want it. They can add a second family, but change no range.
+/// The ServiceCIDR `kubernetes` as this master's flags want it. They can add a second family, but
+/// change no range.
 pub(crate) fn default_service_cidr(api: &Api) -> Value {
     let texts = |ranges: &[IpNet]| ranges.iter().map(IpNet::to_string).collect::<Vec<_>>();
     let (present, flagged) = (default_ranges(api), &api.config.service_ranges);

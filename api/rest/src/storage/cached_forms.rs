@@ -1,7 +1,9 @@
-//! Derived forms of a stored object: what selectors read of it, its protobuf message, its other versions, and what is compiled
-//! from it. Each is made when it is first needed, and ends with the object at the latest.
+//! Derived forms of a stored object: what selectors read of it, its protobuf message, its other
+//! versions, and what is compiled from it. Each is made when it is first needed, and ends with the
+//! object at the latest.
 //!
-//! All live in the bounded cache, except for short labels and fields, and what the store's size counts: see [`resident`].
+//! All live in the bounded cache, except for short labels and fields, and what the store's size
+//! counts: see [`resident`].
 
 use std::any::Any;
 use std::ops::Deref;
@@ -21,8 +23,8 @@ use serde::Deserialize;
 use super::codec::decode;
 use super::partial_decoder::decode_without_lists;
 
-/// Labels or fields stay with an object that is at least so many times their size. A selector reads them of every object, so
-/// the usual ones must not compete with larger forms.
+/// Labels or fields stay with an object that is at least so many times their size. A selector reads
+/// them of every object, so the usual ones must not compete with larger forms.
 const OBJECT_PER_RESIDENT_BYTE: usize = 4;
 
 /// The list of an object's rare forms, with the slots of a few.
@@ -157,7 +159,8 @@ struct Metadata {
     labels: Map,
 }
 
-/// The labels of an object. Where the store knows the place of its metadata, nothing behind that is parsed.
+/// The labels of an object. Where the store knows the place of its metadata, nothing behind that is
+/// parsed.
 pub(super) fn labels_of(entry: &Entry) -> Selectable<'_> {
     selectable(entry, &forms(entry).labels, Form::Labels, || {
         let json = entry.value_without_managed_fields();
@@ -176,8 +179,8 @@ pub(super) fn labels_of(entry: &Entry) -> Selectable<'_> {
     })
 }
 
-/// The values of a kind's selectable fields, in their order. They are empty for an object that cannot be read, so that lists and
-/// watches of the others go on.
+/// The values of a kind's selectable fields, in their order. They are empty for an object that
+/// cannot be read, so that lists and watches of the others go on.
 pub(super) fn fields_of<'e>(kind: &Kind, entry: &'e Entry) -> Selectable<'e> {
     let read = || contain(Part::View, || read_fields(kind, entry)).unwrap_or_default();
     match kind.stored_as {
@@ -186,7 +189,8 @@ pub(super) fn fields_of<'e>(kind: &Kind, entry: &'e Entry) -> Selectable<'e> {
     }
 }
 
-/// Lists cut `kind` and `apiVersion` off the front of an object's JSON, where the stored bytes have them.
+/// Lists cut `kind` and `apiVersion` off the front of an object's JSON, where the stored bytes have
+/// them.
 fn with_type_first(kind: &Kind, object: &Value) -> Value {
     let mut fields = Map::new();
     fields.insert("kind", kind.kind.into());
@@ -212,7 +216,8 @@ pub(crate) fn parse(entry: &Entry) -> Value {
     api_json::from_slice(&entry.value()).unwrap_or_default()
 }
 
-/// The same from the cache: for namespaces, accounts and classes, which admission looks up at every request.
+/// The same from the cache: for namespaces, accounts and classes, which admission looks up at every
+/// request.
 pub(crate) fn decoded(entry: &Entry) -> Value {
     Value::clone(&cached(entry, Form::Decoded, || {
         let object = parse(entry);
@@ -221,8 +226,9 @@ pub(crate) fn decoded(entry: &Entry) -> Value {
     }))
 }
 
-/// A form that is never evicted, because a request may read it of every object of the kind. `raft_state::store::derived_size`
-/// must count it. There is room for one type: `None` when another one has it.
+/// A form that is never evicted, because a request may read it of every object of the kind.
+/// `raft_state::store::derived_size` must count it. There is room for one type: `None` when another
+/// one has it.
 pub(crate) fn resident<T: Any + Send + Sync>(
     entry: &Entry,
     make: impl FnOnce() -> T,

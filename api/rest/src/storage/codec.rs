@@ -1,4 +1,5 @@
-//! Encoding of stored objects: JSON without `resourceVersion`, and the offset where each replica splices it in.
+//! Encoding of stored objects: JSON without `resourceVersion`, and the offset where each replica
+//! splices it in.
 
 use api_json::{Value, write_string};
 use api_kinds::Kind;
@@ -164,7 +165,8 @@ pub(crate) fn decode(kind: &Kind, entry: &Entry) -> Result<Value, Status> {
     Ok(object)
 }
 
-/// Prunes a converted object by its schema and adds zero values: versions differ in which empty fields they show.
+/// Prunes a converted object by its schema and adds zero values: versions differ in which empty
+/// fields they show.
 fn normalize(kind: &Kind, object: &mut Value) -> Result<(), Status> {
     let schema =
         Schema::of(kind).ok_or_else(|| Status::internal(format!("no schema {}", kind.schema)))?;

@@ -7,11 +7,13 @@ use futures::future::BoxFuture;
 
 use crate::Api;
 
-/// So often an index of pods that nobody reads catches up: a rollout would otherwise leave every pod in memory twice.
+/// So often an index of pods that nobody reads catches up: a rollout would otherwise leave every
+/// pod in memory twice.
 const REFRESH_EVERY: Duration = Duration::from_secs(2);
 
 impl Api {
-    /// Keeps the indexes of pods from holding on to replaced versions, for as long as the future is polled.
+    /// Keeps the indexes of pods from holding on to replaced versions, for as long as the future is
+    /// polled.
     #[inline(never)] // Boxed, to be compiled in this crate alone.
     pub fn refresh_indexes(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {

@@ -1,7 +1,7 @@
 //! Indexes over resources that are brought up to date when they are read.
 //!
-//! The reader brings a snapshot, and the index applies its difference from the last one. So an index is never behind its
-//! reader, and costs nothing until somebody asks.
+//! The reader brings a snapshot, and the index applies its difference from the last one. So an
+//! index is never behind its reader, and costs nothing until somebody asks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,13 +32,14 @@ struct State<T> {
 }
 
 impl<T: Index> LazyIndex<T> {
-    /// The index at the snapshot's revision, or a later one. The guard must be dropped before the next call.
+    /// The index at the snapshot's revision, or a later one. The guard must be dropped before the
+    /// next call.
     pub(crate) fn read(&self, snapshot: &Snapshot) -> MappedRwLockReadGuard<'_, T> {
         RwLockReadGuard::map(self.caught_up(snapshot), |state| &state.index)
     }
 
-    /// Looks into the index, and adds the keys of the snapshot's objects that it does not reflect: another reader may have
-    /// brought it further.
+    /// Looks into the index, and adds the keys of the snapshot's objects that it does not reflect:
+    /// another reader may have brought it further.
     pub(crate) fn keys_at(
         &self,
         snapshot: &Snapshot,
@@ -53,7 +54,8 @@ impl<T: Index> LazyIndex<T> {
         keys
     }
 
-    /// Catches up, if the index has ever been read. Until then it keeps the versions that it reflects in memory.
+    /// Catches up, if the index has ever been read. Until then it keeps the versions that it
+    /// reflects in memory.
     pub(super) fn release_old_versions(&self, snapshot: &Snapshot) {
         if !self.0.read().entries.is_empty() {
             drop(self.caught_up(snapshot));
@@ -92,7 +94,8 @@ impl<T: Index> State<T> {
             for (old, new) in current.changes_since(known) {
                 let (old, new) = (old.map(AsRef::as_ref), new.map(AsRef::as_ref));
                 if contain(Part::View, || self.index.apply(prefix, old, new)).is_err() {
-                    // The object is left out: what its versions put into the index may be a right that has ended.
+                    // The object is left out: what its versions put into the index may be a right
+                    // that has ended.
                     for version in old.into_iter().chain(new) {
                         drop(contain(Part::View, || self.index.apply(prefix, Some(version), None)));
                     }

@@ -1,4 +1,5 @@
-//! Objects in the store: their encoding, reads at a resourceVersion, and writes that are retried when an object has changed.
+//! Objects in the store: their encoding, reads at a resourceVersion, and writes that are retried
+//! when an object has changed.
 
 pub(crate) mod attribution;
 pub(crate) mod cached_forms;

@@ -1,5 +1,5 @@
-//! Partial decoder: an object without its lists. Selectors read no more, and containers, conditions and managedFields, which are
-//! lists, are most of an object.
+//! Partial decoder: an object without its lists. Selectors read no more, and containers, conditions
+//! and managedFields, which are lists, are most of an object.
 
 use std::fmt;
 

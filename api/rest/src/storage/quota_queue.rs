@@ -1,4 +1,5 @@
-//! Where writes wait for each other before they change a quota. A write over a quota's revision loses to any other change of it.
+//! Where writes wait for each other before they change a quota. A write over a quota's revision
+//! loses to any other change of it.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -12,17 +13,19 @@ use tokio::time::{Instant, timeout_at};
 use super::write_error::WriteError;
 use crate::Status;
 
-/// After so many turns that had to be waited for, a master lets the others in. The leader learns of each commit first, and would
-/// win every race for a quota for as long as it has writes waiting.
+/// After so many turns that had to be waited for, a master lets the others in. The leader learns of
+/// each commit first, and would win every race for a quota for as long as it has writes waiting.
 const TURNS_MAX: u32 = 8;
 
-/// The longest wait for an update that has lost to charges: two commits between distant masters. Its client may have given up.
+/// The longest wait for an update that has lost to charges: two commits between distant masters.
+/// Its client may have given up.
 const UPDATE_WAIT_MAX: Duration = Duration::from_millis(150);
 
 /// The queues of a master.
 #[derive(Default)]
 pub(crate) struct QuotaQueues {
-    /// By the hash of a namespace: how many turns had to be waited for since other masters were let in.
+    /// By the hash of a namespace: how many turns had to be waited for since other masters were let
+    /// in.
     turns: [tokio::sync::Mutex<u32>; 32],
     /// The revision of the last contended quota, and until when its charges wait.
     awaited_update: Mutex<Option<(Revision, Instant)>>,
@@ -48,7 +51,8 @@ impl QuotaQueues {
         let mut waited = turns.lock().await;
         *waited = (*waited + 1) % TURNS_MAX;
         if *waited == 0 {
-            // One round trip for another master to learn of the last commit, and one for its proposal to arrive.
+            // One round trip for another master to learn of the last commit, and one for its
+            // proposal to arrive.
             for _ in 0..2 {
                 let read = store.read(ReadLevel::Linearizable, deadline).await;
                 read.map_err(|error| {
@@ -59,8 +63,8 @@ impl QuotaQueues {
         Ok(waited)
     }
 
-    /// Holds back charges of a quota until an update that keeps losing to them gets through. All masters see it lose.
-    /// Otherwise a busy tenant could keep its quota from being lowered.
+    /// Holds back charges of a quota until an update that keeps losing to them gets through. All
+    /// masters see it lose. Otherwise a busy tenant could keep its quota from being lowered.
     pub(crate) async fn yield_to_update(&self, store: &dyn Store, charges: &[Charge]) {
         let contended = |snapshot: &Snapshot| {
             let quota = snapshot.contended_quota()?;

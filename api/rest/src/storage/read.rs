@@ -11,7 +11,8 @@ use raft_state::{KeyRange, Snapshot};
 use crate::request::{Context, Query};
 use crate::{Api, Status};
 
-/// A snapshot by the query's `resourceVersion`: linearizable without one, this member's own for 0, else at least that revision.
+/// A snapshot by the query's `resourceVersion`: linearizable without one, this member's own for 0,
+/// else at least that revision.
 pub(crate) async fn fresh(api: &Api, context: &Context, query: &Query) -> Result<Snapshot, Status> {
     let snapshot = at_least(api, context, query).await?;
     match revision(query)? {

@@ -1,7 +1,9 @@
-//! Retry on conflict: an update is tried on this member's snapshot, and again on newer ones (`GuaranteedUpdate` in kube-apiserver).
+//! Retry on conflict: an update is tried on this member's snapshot, and again on newer ones
+//! (`GuaranteedUpdate` in kube-apiserver).
 //!
-//! The snapshot may be old. A write is safe all the same, for the store compares the object's revision. An answer without a write
-//! (nothing changes, or the object does not allow the change) is given only when a quorum knows no newer revision of the object.
+//! The snapshot may be old. A write is safe all the same, for the store compares the object's
+//! revision. An answer without a write (nothing changes, or the object does not allow the change)
+//! is given only when a quorum knows no newer revision of the object.
 
 use std::sync::Arc;
 
@@ -46,8 +48,8 @@ where
             Some(entry) => once(entry.clone()).await,
             None => Err(WriteError::Refused(Refusal::NotFound)),
         };
-        // The store found the conflict after the request had come, so the revision that it names is as good as one that a quorum
-        // confirms, and needs no round trip.
+        // The store found the conflict after the request had come, so the revision that it names is
+        // as good as one that a quorum confirms, and needs no round trip.
         let newer = match &tried {
             Err(WriteError::Refused(Refusal::Conflict { mod_revision })) if attempt < ATTEMPTS => {
                 ReadLevel::AtLeast(*mod_revision)

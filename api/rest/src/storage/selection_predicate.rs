@@ -37,13 +37,15 @@ impl SelectionPredicate {
         let mut fields = api_kinds::selector::parse_fields(fields.unwrap_or_default())
             .map_err(Status::bad_request)?;
         for term in &mut fields {
-            // Kubernetes takes the former name of a pod's node, and `status.podIPs` as a field that is always empty.
+            // Kubernetes takes the former name of a pod's node, and `status.podIPs` as a field that
+            // is always empty.
             match (kind.builtin_name(), term.field.as_str()) {
                 ("Pod", "spec.host") => "spec.nodeName".clone_into(&mut term.field),
                 ("Pod", "status.podIPs") => continue,
                 _ => {}
             }
-            // As in Kubernetes, `metadata.namespace` is unknown for cluster-wide kinds with selectable fields of their own.
+            // As in Kubernetes, `metadata.namespace` is unknown for cluster-wide kinds with
+            // selectable fields of their own.
             let everywhere = kind.namespaced()
                 || kind.selectable.is_empty()
                 || kind.builtin_name() == "IPAddress";
@@ -116,7 +118,8 @@ impl SelectionPredicate {
     }
 }
 
-/// A selectable field of a custom object. Not cached, for a definition may change its selectable fields.
+/// A selectable field of a custom object. Not cached, for a definition may change its selectable
+/// fields.
 fn custom_field(entry: &Entry, path: &str) -> String {
     let object = decode_without_lists(&entry.value_without_managed_fields()).unwrap_or_default();
     match path.split('.').fold(&object, |value, name| &value[name]) {

@@ -1,7 +1,9 @@
-//! The watch index: an event wakes only the watches of its pod's node, or of its name in all namespaces.
+//! The watch index: an event wakes only the watches of its pod's node, or of its name in all
+//! namespaces.
 //!
-//! These watches have no key prefix by which the store could wake them. One dispatcher reads the events of a resource, and queues the
-//! revision of each for the watches of its value. They read these revisions from the store, so a queue keeps no object in memory.
+//! These watches have no key prefix by which the store could wake them. One dispatcher reads the
+//! events of a resource, and queues the revision of each for the watches of its value. They read
+//! these revisions from the store, so a queue keeps no object in memory.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +18,8 @@ use tokio::sync::Notify;
 use super::cached_forms::{Selectable, fields_of};
 use super::selection_predicate::{IndexedField, address};
 
-/// The spans in a queue, 256 bytes in all. Beyond that the last span grows, and its watch also reads events of other values.
+/// The spans in a queue, 256 bytes in all. Beyond that the last span grows, and its watch also
+/// reads events of other values.
 const QUEUE_MAX: usize = 16;
 /// Events that are dispatched under one lock.
 const BATCH: usize = 256;
@@ -26,7 +29,8 @@ const BATCH: usize = 256;
 pub(crate) struct WatchIndex(Mutex<BTreeMap<(String, IndexedField), Weak<Dispatcher>>>);
 
 impl WatchIndex {
-    /// Makes a cursor of the store, which starts after a revision, skip most events in which `field` neither has nor had `value`.
+    /// Makes a cursor of the store, which starts after a revision, skip most events in which
+    /// `field` neither has nor had `value`.
     pub(crate) fn watch(
         &self,
         store: &dyn Store,
@@ -85,7 +89,8 @@ struct Queues {
     last_id: u64,
     /// Every event up to this revision is queued.
     progress: Revision,
-    /// A new queue has missed events up to this revision. It is above `progress` between the parts of a large revision.
+    /// A new queue has missed events up to this revision. It is above `progress` between the parts
+    /// of a large revision.
     missed_through: Revision,
 }
 
@@ -115,7 +120,8 @@ impl Queues {
         spans.front().map(|span| Span { after: span.after.max(position), ..*span })
     }
 
-    /// Leaves all further revisions to the watches, which get the dispatcher's error from the store.
+    /// Leaves all further revisions to the watches, which get the dispatcher's error from the
+    /// store.
     fn end(&mut self) {
         self.missed_through = Revision::MAX;
         let rest = Span { after: self.progress, through: Revision::MAX };

@@ -81,7 +81,8 @@ async fn commit_exempt(
     };
     if let Some(write) = context.identified.as_ref().filter(|write| write.awaits(context.kind)) {
         return match commit(write.wrap(command)).await {
-            // Another attempt was first, and the client gets its outcome; or the feature level has dropped.
+            // Another attempt was first, and the client gets its outcome; or the feature level has
+            // dropped.
             Err(WriteError::Refused(Refusal::FALSE_PREMISE)) => Err(WriteError::OnSnapshot(
                 Status::unavailable("the request id was not accepted; try again"),
             )),

@@ -10,7 +10,8 @@ use crate::Status;
 pub(crate) enum WriteError {
     /// The store refused the command. Another attempt on a newer object may succeed.
     Refused(Refusal),
-    /// The object in this member's snapshot does not allow it. Final only when a quorum knows nothing newer.
+    /// The object in this member's snapshot does not allow it. Final only when a quorum knows
+    /// nothing newer.
     OnSnapshot(Status),
     /// Another attempt would fail too, or must not be made.
     Final(Status),

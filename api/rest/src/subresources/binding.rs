@@ -69,7 +69,8 @@ pub(crate) async fn bind(
     apply_binding(api, context, name, binding).await
 }
 
-/// Admits a Binding and carries it out. The change of the pod passes no admission of its own, as in Kubernetes.
+/// Admits a Binding and carries it out. The change of the pod passes no admission of its own, as in
+/// Kubernetes.
 async fn apply_binding(
     api: &Api,
     context: &Context,

@@ -1,7 +1,7 @@
 //! `pods/eviction`: deletes a pod if its PodDisruptionBudget allows that.
 //!
-//! An eviction is written into the budget's status first, over the revision that allows it. So two evictions at once, through any
-//! masters, cannot take the same allowance.
+//! An eviction is written into the budget's status first, over the revision that allows it. So two
+//! evictions at once, through any masters, cannot take the same allowance.
 
 use api_json::Value;
 use api_kinds::policy::{EVICTION, POD_DISRUPTION_BUDGET};
@@ -155,7 +155,8 @@ async fn by_budget(
         identity: Identity::api_server(),
         ..context.clone()
     };
-    // A pod that is newer than its entry counts as a successor of the same name, and this master's clock may be behind.
+    // A pod that is newer than its entry counts as a successor of the same name, and this master's
+    // clock may be behind.
     let since_us = api.now_us().max(pod.metadata().creation_timestamp().us().unwrap_or(i64::MIN));
     let make =
         |budget: &Value| take(PodDisruptionBudget::of(budget), name, since_us).map(View::into_json);
@@ -193,7 +194,8 @@ fn budgets(
     Ok(all)
 }
 
-/// Whether pods that are not ready may be evicted without being counted (`unhealthyPodEvictionPolicy`).
+/// Whether pods that are not ready may be evicted without being counted
+/// (`unhealthyPodEvictionPolicy`).
 fn allows_unready(budget: &PodDisruptionBudget) -> bool {
     let (healthy, wanted) = health(budget);
     budget.spec().unhealthy_pod_eviction_policy()

@@ -1,4 +1,5 @@
-//! `namespaces/finalize`: sets the finalizers of a namespace's spec. A namespace that is being deleted goes with the last one.
+//! `namespaces/finalize`: sets the finalizers of a namespace's spec. A namespace that is being
+//! deleted goes with the last one.
 
 use api_json::Value;
 use api_types::core::Namespace;

@@ -1,4 +1,5 @@
-//! `/scale`: the replicas of a workload as an autoscaling/v1 Scale, which is read, replaced and patched like an object of its own.
+//! `/scale`: the replicas of a workload as an autoscaling/v1 Scale, which is read, replaced and
+//! patched like an object of its own.
 
 use api_json::Value;
 use api_kinds::scale::SCALE;

@@ -1,4 +1,5 @@
-//! `/status`, and `/ephemeralcontainers` of pods: clients send the whole object, of which one part is written.
+//! `/status`, and `/ephemeralcontainers` of pods: clients send the whole object, of which one part
+//! is written.
 
 use axum::response::Response;
 use http::{Method, StatusCode};

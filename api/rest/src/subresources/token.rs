@@ -1,4 +1,5 @@
-//! `serviceaccounts/token`: TokenRequest, a token for an account that may be bound to a pod, Secret or node.
+//! `serviceaccounts/token`: TokenRequest, a token for an account that may be bound to a pod, Secret
+//! or node.
 
 use api_json::Value;
 use api_kinds::core::node::NODE;
@@ -27,7 +28,8 @@ const GROUP: &str = "authentication.k8s.io";
 const DEFAULT_S: i64 = 3600;
 const SHORTEST_S: i64 = 600;
 const LONGEST_S: i64 = 1 << 32;
-/// The life that admission asks for in a pod's default token. As in kube-apiserver, this odd number marks a token to extend.
+/// The life that admission asks for in a pod's default token. As in kube-apiserver, this odd number
+/// marks a token to extend.
 const POD_DEFAULT_S: i64 = 3607;
 /// The life of an extended token: kube-apiserver's year.
 const EXTENDED_S: i64 = 365 * 86_400;
@@ -72,7 +74,8 @@ pub(super) async fn serve(
         node: None,
     };
     bind(context, &snapshot, name, request.spec().bound_object_ref(), &mut claims)?;
-    // Some programs read their token only once. The response keeps the requested time, so that nodes still renew the file.
+    // Some programs read their token only once. The response keeps the requested time, so that
+    // nodes still renew the file.
     let is_for_api = claims.audiences.iter().all(|audience| own_audiences.contains(audience));
     if seconds == POD_DEFAULT_S && claims.pod.is_some() && is_for_api {
         claims.warn_after_s = Some(claims.expires_at_s);
@@ -161,7 +164,8 @@ fn invalid(name: &str, findings: Vec<(String, String)>) -> Status {
     Status::invalid_virtual(GROUP, "TokenRequest", name, &findings.into_iter().map(cause).collect())
 }
 
-/// Binds claims to the object that the request names. A node gets tokens for the accounts of its own pods only.
+/// Binds claims to the object that the request names. A node gets tokens for the accounts of its
+/// own pods only.
 fn bind(
     context: &Context,
     snapshot: &Snapshot,

@@ -21,7 +21,8 @@ pub(crate) struct Claims {
     pub(crate) issued_at_s: i64,
     /// Seconds since the epoch.
     pub(crate) expires_at_s: i64,
-    /// `warnafter`: when the holder should have replaced a token whose life was extended. Seconds since the epoch.
+    /// `warnafter`: when the holder should have replaced a token whose life was extended. Seconds
+    /// since the epoch.
     pub(crate) warn_after_s: Option<i64>,
     /// `jti`: the id of the token.
     pub(crate) id: String,

@@ -38,8 +38,9 @@ impl Issuer {
         }
     }
 
-    /// The audiences of which a token of an issuer must have one to be valid for the API; `None` for issuers of other clusters.
-    /// Tokens of the built-in issuer stay valid after another is configured.
+    /// The audiences of which a token of an issuer must have one to be valid for the API; `None`
+    /// for issuers of other clusters. Tokens of the built-in issuer stay valid after another is
+    /// configured.
     pub(crate) fn audiences_of(&self, issuer: &str) -> Option<Vec<String>> {
         let is_configured = self.urls.iter().any(|url| url == issuer);
         let mut audiences =

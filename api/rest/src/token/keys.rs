@@ -8,8 +8,8 @@ pub trait TokenKeys: Send + Sync {
     /// Whether a key has signed this.
     fn verify(&self, key_id: &str, message: &[u8], signature: &[u8]) -> bool;
 
-    /// Whether a key of another signer of this cluster's tokens, such as kube-controller-manager, has signed this with the
-    /// algorithm of that name.
+    /// Whether a key of another signer of this cluster's tokens, such as kube-controller-manager,
+    /// has signed this with the algorithm of that name.
     fn verify_external(&self, _algorithm: &str, _message: &[u8], _signature: &[u8]) -> bool {
         false
     }
@@ -23,8 +23,8 @@ pub trait TokenKeys: Send + Sync {
         self.public().iter().find(|key| key.algorithm == algorithm)
     }
 
-    /// Whether all masters know ES256, and tokens of issuers that were configured. The first builds know Ed25519 and the
-    /// built-in issuer alone.
+    /// Whether all masters know ES256, and tokens of issuers that were configured. The first builds
+    /// know Ed25519 and the built-in issuer alone.
     fn all_know_es256(&self) -> bool;
 }
 
@@ -57,6 +57,7 @@ pub struct PublicKey {
     pub id: String,
     /// Its signature algorithm.
     pub algorithm: Algorithm,
-    /// The 32 bytes of an Ed25519 key, both coordinates of a point on P-256, 32 bytes each, or the modulus of an RSA key.
+    /// The 32 bytes of an Ed25519 key, both coordinates of a point on P-256, 32 bytes each, or the
+    /// modulus of an RSA key.
     pub bytes: Vec<u8>,
 }

@@ -1,6 +1,8 @@
-//! RSA signatures (RFC 8017) by keys of 1024 to 2047 bits, which Go verifies and ring does not. Longer keys are left to ring.
+//! RSA signatures (RFC 8017) by keys of 1024 to 2047 bits, which Go verifies and ring does not.
+//! Longer keys are left to ring.
 //!
-//! Nothing here is secret, so nothing needs constant time. Nothing is parsed: the expected block is built, and compared whole.
+//! Nothing here is secret, so nothing needs constant time. Nothing is parsed: the expected block is
+//! built, and compared whole.
 
 use std::ops::Range;
 
@@ -21,7 +23,8 @@ pub enum Padding {
     Pss,
 }
 
-/// Whether a short key, given as modulus and exponent in big-endian bytes, has signed a message with a hash of SHA-2.
+/// Whether a short key, given as modulus and exponent in big-endian bytes, has signed a message
+/// with a hash of SHA-2.
 pub fn verify(
     (modulus, exponent): (&[u8], &[u8]),
     (padding, hash): (Padding, &'static Algorithm),

@@ -1,5 +1,5 @@
-//! Percent-encoded paths: they name the same resource as plain ones, for every verb. Official clients encode the colon
-//! of `system:…`.
+//! Percent-encoded paths: they name the same resource as plain ones, for every verb. Official
+//! clients encode the colon of `system:…`.
 
 use api_json::json;
 use http::Method;

@@ -1,4 +1,5 @@
-//! Bootstrap objects: created again after a manager ended half-way, and corrected when they are changed.
+//! Bootstrap objects: created again after a manager ended half-way, and corrected when they are
+//! changed.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,5 @@
-//! Concurrent writers of one object: an update without a revision is repeated, without asking a quorum again.
+//! Concurrent writers of one object: an update without a revision is repeated, without asking a
+//! quorum again.
 
 use std::sync::atomic::Ordering;
 

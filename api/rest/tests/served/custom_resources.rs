@@ -292,7 +292,8 @@ async fn apply(server: &Server, version: &str, manager: &str, spec: Value) -> An
     server.patch(&path, "application/apply-patch+yaml", &config).await
 }
 
-/// A server whose webhook answers once all other tasks wait, which needs a paused clock, and the number of its calls.
+/// A server whose webhook answers once all other tasks wait, which needs a paused clock, and the
+/// number of its calls.
 async fn converting_slowly() -> (Server, Arc<AtomicUsize>) {
     let calls = Arc::new(AtomicUsize::new(0));
     let counter = calls.clone();

@@ -1,4 +1,5 @@
-//! Requests to a member whose snapshot is old. The clock stands still, so that a member's last confirmation stays recent.
+//! Requests to a member whose snapshot is old. The clock stands still, so that a member's last
+//! confirmation stays recent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,5 @@
-//! Lists: resourceVersion and its match, limits and continue tokens. The table is Kubernetes' own ("resource versions" in
-//! its API concepts).
+//! Lists: resourceVersion and its match, limits and continue tokens. The table is Kubernetes' own
+//! ("resource versions" in its API concepts).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! What a kube-apiserver 1.37.2 answered to requests that are not quite right, row by row: code and message.
+//! What a kube-apiserver 1.37.2 answered to requests that are not quite right, row by row: code and
+//! message.
 
 use api_json::{Value, json};
 use http::Method;

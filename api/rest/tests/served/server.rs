@@ -136,7 +136,8 @@ impl Server {
         Self { router: api.clone().router(), api, store: self.store.clone(), config }
     }
 
-    /// Sets right what every cluster has, as the manager does in the midst of its term: one member has come.
+    /// Sets right what every cluster has, as the manager does in the midst of its term: one member
+    /// has come.
     pub async fn keep(&self) -> Result<(), Status> {
         let api_address = "10.0.0.1:6443".to_owned();
         bootstrap::keep(
@@ -147,7 +148,8 @@ impl Server {
         .await
     }
 
-    /// Stores an object in `default` without the rules of its kind, as a release with fewer rules did.
+    /// Stores an object in `default` without the rules of its kind, as a release with fewer rules
+    /// did.
     pub async fn store_unchecked(&self, group: &'static str, plural: &'static str, object: &Value) {
         let name = object["metadata"]["name"].as_str().unwrap().to_owned();
         let address = Address { group, plural, namespace: "default".to_owned(), name };

@@ -1,4 +1,5 @@
-//! ServiceAccount tokens: requested, used, reviewed, and invalid after the objects that they are bound to.
+//! ServiceAccount tokens: requested, used, reviewed, and invalid after the objects that they are
+//! bound to.
 
 use std::sync::atomic::Ordering;
 

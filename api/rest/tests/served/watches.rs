@@ -240,7 +240,8 @@ async fn an_indexed_watch_survives_full_queues_and_split_revisions() {
     );
     let mut watch = server.watch(&path).await;
     let mut count = 0;
-    // Installed revisions are read from disk, and the large ones in parts. Without its own name, the watch has nothing to read.
+    // Installed revisions are read from disk, and the large ones in parts. Without its own name,
+    // the watch has nothing to read.
     for (revisions, keys, names) in
         [(1, 1, "a"), (100, 1, "abb"), (2, 4100, "ab"), (3, 1, "b"), (2, 2100, "b"), (5, 1, "ba")]
     {

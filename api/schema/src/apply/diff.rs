@@ -1,4 +1,5 @@
-//! The difference between two objects as field sets: fields that were added or changed, and fields that were removed.
+//! The difference between two objects as field sets: fields that were added or changed, and fields
+//! that were removed.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -44,8 +45,9 @@ impl<'a> Diff<'a> {
     }
 }
 
-/// What became of the fields of an object, but of those that nobody owns and of everything below `reset`. `old` is absent for
-/// a create; then the structs that the kind holds in place count as there, as they are in Go.
+/// What became of the fields of an object, but of those that nobody owns and of everything below
+/// `reset`. `old` is absent for a create; then the structs that the kind holds in place count as
+/// there, as they are in Go.
 pub(super) fn diff<'a>(
     schema: Schema<'a>,
     old: Option<&Value>,
@@ -258,8 +260,8 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// A container that came or went is itself written or removed, unless it counts as there anyway; so is one that became empty
-/// from nothing, or nothing from empty.
+/// A container that came or went is itself written or removed, unless it counts as there anyway; so
+/// is one that became empty from nothing, or nothing from empty.
 fn container(diff: &mut Diff<'_>, sides: OldAndNew<'_, Value>, implied: Implied) {
     diff.written.member = sides.old.is_none() && sides.new.is_some() && !implied.old;
     diff.removed.member = sides.new.is_none() && sides.old.is_some() && !implied.new;
@@ -294,8 +296,8 @@ fn set_items<'a>(old: &[Value], new: &[Value]) -> Diff<'a> {
     Diff { written, removed }
 }
 
-/// Calls `visit` for every name of either map. Objects keep their order from write to write: most names are found where the
-/// last one was left.
+/// Calls `visit` for every name of either map. Objects keep their order from write to write: most
+/// names are found where the last one was left.
 fn each_pair(sides: OldAndNew<'_, Map>, mut visit: impl FnMut(&str, OldAndNew<'_, Value>)) {
     let mut shared = 0;
     let old_len = sides.old.map_or(0, Map::len);

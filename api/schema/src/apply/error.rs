@@ -25,7 +25,8 @@ impl Conflict {
         Self { owner, field }
     }
 
-    /// The message of the Status cause (reason `FieldManagerConflict`): `conflict with "a" using v1`.
+    /// The message of the Status cause (reason `FieldManagerConflict`):
+    /// `conflict with "a" using v1`.
     pub fn message(&self) -> String {
         format!("conflict with {}", self.owner)
     }
@@ -40,7 +41,8 @@ pub enum ApplyError {
     /// The configuration does not fit the schema: 500 in Kubernetes; see [`ApplyError::of_object`].
     #[error("{0}")]
     Untyped(String),
-    /// The configuration fits the schema but cannot be read: 500 in Kubernetes; see [`ApplyError::of_object`].
+    /// The configuration fits the schema but cannot be read: 500 in Kubernetes; see
+    /// [`ApplyError::of_object`].
     #[error("{0}")]
     Inconvertible(String),
     /// The configuration has `metadata.managedFields`: 400.

@@ -11,8 +11,8 @@ use super::path_element;
 /// Names of a dotted path that count: no object that can be read is deeper.
 const DEPTH_MAX: usize = 100;
 
-/// A set of paths, as a trie with sorted branches. Labels are borrowed from schemas and from objects where they can be: a
-/// write compares and merges sets without copying a name.
+/// A set of paths, as a trie with sorted branches. Labels are borrowed from schemas and from
+/// objects where they can be: a write compares and merges sets without copying a name.
 ///
 /// No branch is empty: it is a member or has members below it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,8 @@ impl<'a> FieldSet<'a> {
         !self.member && self.children.is_empty()
     }
 
-    /// Hangs a branch below this path, unless it is empty. Call [`FieldSet::sort`] when all are there.
+    /// Hangs a branch below this path, unless it is empty. Call [`FieldSet::sort`] when all are
+    /// there.
     pub(super) fn push(&mut self, element: Cow<'a, str>, child: Self) {
         if !child.is_empty() {
             self.children.push((element, child));

@@ -1,4 +1,5 @@
-//! kubectl's annotation of client-side apply, which lets users change to `kubectl apply --server-side` and back.
+//! kubectl's annotation of client-side apply, which lets users change to
+//! `kubectl apply --server-side` and back.
 
 use api_json::Value;
 
@@ -21,7 +22,8 @@ fn annotation<'a>(object: &'a Value, writer: &Writer<'_>) -> Option<&'a str> {
         .filter(|text| writer.manager == KUBECTL && !text.is_empty())
 }
 
-/// The fields that are still as client-side apply wrote them: kubectl changes them without a conflict.
+/// The fields that are still as client-side apply wrote them: kubectl changes them without a
+/// conflict.
 pub(super) fn inherited<'a>(
     schema: Schema<'a>,
     live: &Value,
@@ -37,7 +39,8 @@ pub(super) fn inherited<'a>(
     Some(fields)
 }
 
-/// Writes the configuration into the annotation of an object that has one, or removes the annotation if that is too large.
+/// Writes the configuration into the annotation of an object that has one, or removes the
+/// annotation if that is too large.
 pub(super) fn record(object: &mut Value, config: &Value, writer: &Writer<'_>) {
     if !writer.subresource.is_empty() || annotation(object, writer).is_none() {
         return;

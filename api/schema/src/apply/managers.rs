@@ -127,7 +127,8 @@ pub fn has_valid_managers(object: &Value) -> bool {
     read(of(object)).is_some()
 }
 
-/// Whether two objects have the same managers with the same fields, whatever their times and their order.
+/// Whether two objects have the same managers with the same fields, whatever their times and their
+/// order.
 pub fn has_same_managers(a: &Value, b: &Value) -> bool {
     let timeless = |object| {
         let mut entries = read(of(object))?;
@@ -156,8 +157,8 @@ pub(super) fn is_reset(list: &[Value]) -> bool {
     matches!(list, [only] if only.as_object().is_some_and(Map::is_empty))
 }
 
-/// Appliers first, then updaters; by time, manager, version and subresource. Empty entries vanish, and updaters beyond
-/// the limit are merged.
+/// Appliers first, then updaters; by time, manager, version and subresource. Empty entries vanish,
+/// and updaters beyond the limit are merged.
 pub(super) fn normalize(entries: &mut Vec<Entry<'_>>) {
     entries.retain(|entry| !entry.fields.is_empty());
     cap(entries);
@@ -175,7 +176,8 @@ fn cap(entries: &mut Vec<Entry<'_>>) {
         return;
     }
     entries.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
-    // Where the bucket of a version is: the first updater seen, which becomes one when a second joins.
+    // Where the bucket of a version is: the first updater seen, which becomes one when a second
+    // joins.
     let mut buckets: BTreeMap<String, usize> = BTreeMap::new();
     let mut kept: Vec<Entry<'_>> = Vec::with_capacity(entries.len());
     for mut entry in entries.drain(..) {

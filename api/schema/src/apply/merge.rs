@@ -17,7 +17,8 @@ pub(super) fn merge(schema: Schema<'_>, live: &mut Value, config: &Value) {
     );
 }
 
-/// Replaces the nulls of an object by what the configuration has in their place, and changes nothing else.
+/// Replaces the nulls of an object by what the configuration has in their place, and changes
+/// nothing else.
 pub(super) fn fill_nulls(schema: Schema<'_>, live: &mut Value, config: &Value) {
     Merger { definitions: schema.definitions(), only_nulls: true }.structure(
         schema.root,
@@ -84,9 +85,9 @@ impl Merger<'_> {
         }
     }
 
-    /// Items of both lists, in the order of structured-merge-diff. Those of the configuration stand in its order. A live item
-    /// that it does not name stands behind the shared items that both lists have before it in the same order, and before all
-    /// others.
+    /// Items of both lists, in the order of structured-merge-diff. Those of the configuration stand
+    /// in its order. A live item that it does not name stands behind the shared items that both
+    /// lists have before it in the same order, and before all others.
     fn list(
         self,
         granularity: &Granularity,

@@ -1,8 +1,9 @@
 //! Field ownership (KEP-555): server-side apply, and managedFields of every other write.
 //!
-//! A manager's fields are a [`FieldSet`]. A write that is not an apply gives its manager the fields that it changes
-//! ([`track_update`]); an apply gives its manager exactly the fields that it names, removes those that it named before
-//! and does not name again, and conflicts with other owners of fields that it would change ([`apply`]).
+//! A manager's fields are a [`FieldSet`]. A write that is not an apply gives its manager the fields
+//! that it changes ([`track_update`]); an apply gives its manager exactly the fields that it names,
+//! removes those that it named before and does not name again, and conflicts with other owners of
+//! fields that it would change ([`apply`]).
 
 mod diff;
 mod error;

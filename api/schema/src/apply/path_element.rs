@@ -1,5 +1,5 @@
-//! Path elements as `managedFields` spell them: `f:<field>`, `k:<keys of an item>`, `v:<value of an item>`; and as
-//! messages do: `.field`, `[name="a"]`, `[="a"]`.
+//! Path elements as `managedFields` spell them: `f:<field>`, `k:<keys of an item>`,
+//! `v:<value of an item>`; and as messages do: `.field`, `[name="a"]`, `[="a"]`.
 
 use std::cmp::Ordering;
 

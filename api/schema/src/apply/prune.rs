@@ -1,4 +1,5 @@
-//! Removing fields that a manager applied before and does not apply again, unless another manager owns them.
+//! Removing fields that a manager applied before and does not apply again, unless another manager
+//! owns them.
 
 use std::collections::BTreeMap;
 
@@ -10,12 +11,12 @@ use super::{FieldSet, path_element};
 use crate::Schema;
 use crate::definitions::{Definition, Definitions, Granularity, Key};
 
-/// Removes from `merged`, which is in the version `own`, what was in `last` and is owned by nobody. `owned` is everything that
-/// any manager owns, the applying one's new fields included.
+/// Removes from `merged`, which is in the version `own`, what was in `last` and is owned by nobody.
+/// `owned` is everything that any manager owns, the applying one's new fields included.
 ///
-/// The three steps are those of structured-merge-diff: remove all that was applied before; of what went with it, bring back
-/// what is owned, version by version; bring back what was never applied by this manager (defaults, say), for it is not this
-/// manager's to remove.
+/// The three steps are those of structured-merge-diff: remove all that was applied before; of what
+/// went with it, bring back what is owned, version by version; bring back what was never applied by
+/// this manager (defaults, say), for it is not this manager's to remove.
 pub(super) fn prune<'a>(
     own: Version<'a>,
     merged: &Value,
@@ -52,8 +53,8 @@ pub(super) fn prune<'a>(
     applied_in.convert(&without(schema, merged, &gone.intersection(&last)), own)
 }
 
-/// An object without the paths of a set and all below them. A container that loses all it had becomes null: it is still there,
-/// so that those around it stay.
+/// An object without the paths of a set and all below them. A container that loses all it had
+/// becomes null: it is still there, so that those around it stay.
 fn without(schema: Schema<'_>, mut object: Value, set: &FieldSet<'_>) -> Value {
     if let Value::Object(map) = &mut object {
         structure(schema.definitions(), schema.root, map, set);
@@ -128,7 +129,8 @@ fn retain_items(
         if below.member {
             return false;
         }
-        // An item that loses its fields but not its place stays, as an empty one would fail validation, visibly.
+        // An item that loses its fields but not its place stays, as an empty one would fail
+        // validation, visibly.
         if let (Granularity::Struct(index), Value::Object(map)) = (granularity, item) {
             structure(definitions, definitions.at(*index), map, below);
         }

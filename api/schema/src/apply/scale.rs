@@ -1,5 +1,5 @@
-//! Field ownership through `/scale`: a Scale shows the managers of its workload's replicas, and a written Scale changes
-//! them.
+//! Field ownership through `/scale`: a Scale shows the managers of its workload's replicas, and a
+//! written Scale changes them.
 
 use std::borrow::Cow;
 
@@ -31,8 +31,9 @@ pub fn show_managers(workload: &Value, path: &str, scale: &mut Value) {
     managers::put(scale, managers::assemble(written, Vec::new()));
 }
 
-/// Takes the managers of a Scale that was written over into its workload, which is of `api_version`. Who no longer owns the
-/// replicas there loses them here. New owners have no time, as in Kubernetes.
+/// Takes the managers of a Scale that was written over into its workload, which is of
+/// `api_version`. Who no longer owns the replicas there loses them here. New owners have no time,
+/// as in Kubernetes.
 pub fn take_managers(workload: &mut Value, path: &str, scale: &Value, api_version: &str) {
     let stored = managers::take(workload);
     let mut entries = managers::read(&stored).unwrap_or_default();

@@ -20,9 +20,9 @@ use crate::check::{EmptyValues, shape};
 /// Who owns the fields of an object that had no managers before the first apply.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
 
-/// Applies a configuration, [`typed`] before, to the live object (or to none). The result is what to default, validate and store; its
-/// `managedFields` are written already, so do not track it as an update. An apply that changes no value leaves the manager's
-/// time as it is.
+/// Applies a configuration, [`typed`] before, to the live object (or to none). The result is what
+/// to default, validate and store; its `managedFields` are written already, so do not track it as
+/// an update. An apply that changes no value leaves the manager's time as it is.
 ///
 /// With `force`, fields of others are taken over instead of refused.
 ///
@@ -100,8 +100,8 @@ pub fn apply_across(
     Ok(merged)
 }
 
-/// A configuration in canonical form. Call it once per request, on what the client sent: unlike other writes, an apply never
-/// drops fields that the schema does not know.
+/// A configuration in canonical form. Call it once per request, on what the client sent: unlike
+/// other writes, an apply never drops fields that the schema does not know.
 ///
 /// # Errors
 /// When the configuration does not fit the schema.
@@ -127,8 +127,8 @@ pub fn typed(schema: Schema<'_>, config: &Value) -> Result<Value, ApplyError> {
     Ok(config)
 }
 
-/// Gives the fields of an object without managers to `before-first-apply`: otherwise the first apply would take them over without
-/// a conflict.
+/// Gives the fields of an object without managers to `before-first-apply`: otherwise the first
+/// apply would take them over without a conflict.
 fn adopt<'a>(
     schema: Schema<'a>,
     entries: &mut Vec<Entry<'a>>,
@@ -151,8 +151,8 @@ fn merged(schema: Schema<'_>, live: Option<&Value>, config: &Value) -> Value {
     }
 }
 
-/// Removes the fields that the manager does not name again. What it names without owning it, as the object's name, counts as
-/// well: it holds the structs around it.
+/// Removes the fields that the manager does not name again. What it names without owning it, as the
+/// object's name, counts as well: it holds the structs around it.
 fn drop_given_up(
     own: Version<'_>,
     merged: &mut Value,
@@ -176,8 +176,9 @@ fn drop_given_up(
         (applied_in, &previous.fields),
         of_others.chain([(own, named)]).collect(),
     );
-    // An object that is applied as `{}` and has lost its last field is null. A built-in kind reads that as not set, as in
-    // Kubernetes. A custom object, which Kubernetes refuses for that null, gets what was asked for.
+    // An object that is applied as `{}` and has lost its last field is null. A built-in kind reads
+    // that as not set, as in Kubernetes. A custom object, which Kubernetes refuses for that null,
+    // gets what was asked for.
     if !own.schema.is_builtin() {
         fill_nulls(own.schema, merged, config);
     }

@@ -1,4 +1,5 @@
-//! The managedFields of new objects, remembered by shape: the pods of a template, or the events of a component, have the same fields.
+//! The managedFields of new objects, remembered by shape: the pods of a template, or the events of
+//! a component, have the same fields.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -27,8 +28,8 @@ struct Slot {
 }
 
 impl ShapeCache {
-    /// As [`managers_of_new`], for a built-in kind: its name and the writer's version and subresource must decide the schema and
-    /// what the writer resets.
+    /// As [`managers_of_new`], for a built-in kind: its name and the writer's version and
+    /// subresource must decide the schema and what the writer resets.
     pub fn managers_of_new(
         &self,
         kind: &str,
@@ -61,8 +62,9 @@ impl ShapeCache {
     }
 }
 
-/// Writes all that decides which fields a writer owns: names, types, and whether a value is its type's zero. In a list a value
-/// may be the key of its item, so there it counts whole. `None` when the shape is too large.
+/// Writes all that decides which fields a writer owns: names, types, and whether a value is its
+/// type's zero. In a list a value may be the key of its item, so there it counts whole. `None` when
+/// the shape is too large.
 fn write_shape(value: &Value, is_in_list: bool, shape: &mut Vec<u8>) -> Option<()> {
     match value {
         Value::Null => shape.push(b'n'),

@@ -25,8 +25,9 @@ pub(super) fn is_unowned_metadata(name: &str) -> bool {
     )
 }
 
-/// Every field of an object that a manager may own: scalars and values owned whole, entries of maps, items of lists, empty
-/// structs and maps. Without those that nobody owns and without everything below the paths of `reset`.
+/// Every field of an object that a manager may own: scalars and values owned whole, entries of
+/// maps, items of lists, empty structs and maps. Without those that nobody owns and without
+/// everything below the paths of `reset`.
 pub(super) fn owned<'a>(schema: Schema<'a>, object: &Value, reset: &[&[&str]]) -> FieldSet<'a> {
     let mut set = named_in(schema, object, reset);
     set.children.retain_mut(|(element, child)| match &element[2..] {
@@ -41,7 +42,8 @@ pub(super) fn owned<'a>(schema: Schema<'a>, object: &Value, reset: &[&[&str]]) -
     set
 }
 
-/// Every field that a configuration names, whether anybody may own it or not, but for the paths of `reset`.
+/// Every field that a configuration names, whether anybody may own it or not, but for the paths of
+/// `reset`.
 pub(super) fn named_in<'a>(schema: Schema<'a>, config: &Value, reset: &[&[&str]]) -> FieldSet<'a> {
     let mut set = all(schema, config);
     for path in reset {
@@ -137,8 +139,8 @@ fn value_at<'a>(
     }
 }
 
-/// The set with every struct field on the way to a member made a member too: removing or keeping a path is then told by
-/// membership alone.
+/// The set with every struct field on the way to a member made a member too: removing or keeping a
+/// path is then told by membership alone.
 pub(super) fn with_named_fields<'s>(schema: Schema<'_>, set: &FieldSet<'s>) -> FieldSet<'s> {
     named(schema.definitions(), &Granularity::Struct(schema.index()), set)
 }
@@ -160,8 +162,8 @@ fn named<'s>(
     FieldSet { member: set.member, children: children.collect() }
 }
 
-/// Fits a set to a schema that has changed since it was written: who owned a part of what is now owned whole owns the whole.
-/// Returns whether the set changed.
+/// Fits a set to a schema that has changed since it was written: who owned a part of what is now
+/// owned whole owns the whole. Returns whether the set changed.
 pub(super) fn reconcile(schema: Schema<'_>, set: &mut FieldSet<'_>) -> bool {
     collapse(schema.definitions(), &Granularity::Struct(schema.index()), set)
 }

@@ -11,14 +11,15 @@ use super::writer::Writer;
 use crate::Schema;
 use crate::zero_values::zero;
 
-/// Writes `metadata.managedFields` of a new object from those of the old one and from what changed between them. Call it on
-/// every create, update and patch (not on apply), after defaulting and before admission: what admission adds is nobody's. It
-/// costs microseconds.
+/// Writes `metadata.managedFields` of a new object from those of the old one and from what changed
+/// between them. Call it on every create, update and patch (not on apply), after defaulting and
+/// before admission: what admission adds is nobody's. It costs microseconds.
 ///
-/// A write that changes no field leaves the list as it is, times included, so that "nothing changed" stays so. What the
-/// client sends in the list is taken as Kubernetes takes it: `[{}]` forgets all managers, a well-formed list replaces the
-/// old one (main resource only), anything else counts as not sent. An object whose managers were forgotten is not tracked
-/// again until it is applied.
+/// A write that changes no field leaves the list as it is, times included, so that "nothing
+/// changed" stays so. What the client sends in the list is taken as Kubernetes takes it: `[{}]`
+/// forgets all managers, a well-formed list replaces the old one (main resource only), anything
+/// else counts as not sent. An object whose managers were forgotten is not tracked again until it
+/// is applied.
 pub fn track_update(schema: Schema<'_>, old: Option<&Value>, new: &mut Value, writer: &Writer<'_>) {
     track_update_across(&Builtin(schema), schema, old, new, writer);
 }
@@ -52,8 +53,9 @@ pub fn track_update_across(
     managers::put(new, managers::assemble(written, stored));
 }
 
-/// What [`track_update`] makes of a new object that names no managers: its `metadata.managedFields` as JSON text, `None` when
-/// there is nothing to own. It is for those who only serialise the object afterwards, for the list is as large as the object.
+/// What [`track_update`] makes of a new object that names no managers: its `metadata.managedFields`
+/// as JSON text, `None` when there is nothing to own. It is for those who only serialise the object
+/// afterwards, for the list is as large as the object.
 pub fn managers_of_new(schema: Schema<'_>, object: &Value, writer: &Writer<'_>) -> Option<Vec<u8>> {
     let diff = diff_of_new(schema, object, writer);
     if diff.is_empty() {
@@ -69,13 +71,15 @@ pub fn managers_of_new(schema: Schema<'_>, object: &Value, writer: &Writer<'_>) 
     (!entries.is_empty()).then_some(text)
 }
 
-/// The fields of a new object, except zero values that every object of its kind has: they have no owner.
+/// The fields of a new object, except zero values that every object of its kind has: they have no
+/// owner.
 fn diff_of_new<'a>(schema: Schema<'a>, object: &Value, writer: &Writer<'_>) -> Diff<'a> {
     let nothing = Value::Object(zero(schema.definitions(), schema.root));
     diff(schema, Some(&nothing), object, writer.reset)
 }
 
-/// The list to go on from: well formed, and taken out of the new object. `None` when the object is not tracked.
+/// The list to go on from: well formed, and taken out of the new object. `None` when the object is
+/// not tracked.
 fn starting_point(old: Option<&Value>, new: &mut Value, writer: &Writer<'_>) -> Option<Vec<Value>> {
     let live = old.map(managers::of).unwrap_or_default();
     let sent = managers::take(new);

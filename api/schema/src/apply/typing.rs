@@ -1,5 +1,6 @@
-//! Validation of an applied configuration against its schema, in the words of structured-merge-diff. Stricter than
-//! other writes: unknown fields and duplicate items are errors.
+//! Validation of an applied configuration against its schema, in the words of
+//! structured-merge-diff. Stricter than other writes: unknown fields and duplicate items are
+//! errors.
 
 use std::collections::BTreeSet;
 
@@ -13,8 +14,9 @@ use crate::go::{source_of, text_of, type_of};
 /// The finding about a field that the schema lacks.
 pub(super) const UNDECLARED: &str = "field not declared in schema";
 
-/// What is wrong, if anything: `.spec.foo: field not declared in schema`. One finding stands alone, more are a list. Fields are
-/// visited in the order of their names, and those of a struct up to the first that it does not have.
+/// What is wrong, if anything: `.spec.foo: field not declared in schema`. One finding stands alone,
+/// more are a list. Fields are visited in the order of their names, and those of a struct up to the
+/// first that it does not have.
 pub(super) fn finding(schema: Schema<'_>, config: &Value) -> Option<String> {
     let mut walk =
         Walk { definitions: schema.definitions(), path: String::new(), findings: Vec::new() };

@@ -1,4 +1,5 @@
-//! The apply configurations of admission policies: merged as in server-side apply, but owned by no manager.
+//! The apply configurations of admission policies: merged as in server-side apply, but owned by no
+//! manager.
 
 use api_json::Value;
 
@@ -9,7 +10,8 @@ use crate::definitions::{Definition, Definitions, Granularity};
 /// An object with a configuration merged into it.
 ///
 /// # Errors
-/// When the configuration does not fit the schema, or would replace an atomic list, map or struct of the object.
+/// When the configuration does not fit the schema, or would replace an atomic list, map or struct
+/// of the object.
 pub fn merge_unowned(schema: Schema<'_>, live: &Value, config: &Value) -> Result<Value, String> {
     if !config.is_object() {
         return Err("the configuration is no object".to_owned());

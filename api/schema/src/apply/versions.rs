@@ -1,5 +1,5 @@
-//! Managers that wrote in another version of the kind. Their fields have that version's names, so a write is compared
-//! in that version too.
+//! Managers that wrote in another version of the kind. Their fields have that version's names, so a
+//! write is compared in that version too.
 
 use std::collections::BTreeSet;
 use std::ptr;
@@ -51,8 +51,8 @@ impl Converter for Builtin<'_> {
     }
 }
 
-/// Why kube-apiserver refuses an apply to a custom object that is converted without a webhook: before or after, it has a field that
-/// the version of one of its managers does not declare.
+/// Why kube-apiserver refuses an apply to a custom object that is converted without a webhook:
+/// before or after, it has a field that the version of one of its managers does not declare.
 pub fn undeclared_field(
     converter: &dyn Converter,
     own_version: &str,
@@ -236,7 +236,8 @@ mod tests {
         let second =
             apply(schema("v2"), Some(&live), &newer, &writer("me", "autoscaling/v2"), false)
                 .unwrap();
-        // As in kube-apiserver, the target stays: without it the conversion gives a default, so it is never absent.
+        // As in kube-apiserver, the target stays: without it the conversion gives a default, so it
+        // is never absent.
         assert_eq!(second["spec"], json!({"maxReplicas": 3, "metrics": live["spec"]["metrics"]}));
         assert_eq!(second["metadata"]["managedFields"].as_array().unwrap().len(), 1);
     }

@@ -11,8 +11,8 @@ pub struct Writer<'a> {
     pub subresource: &'a str,
     /// Microseconds since the epoch.
     pub now_us: i64,
-    /// Paths that this way of writing resets, so that nobody comes to own them by it: `["status"]` for main resources,
-    /// `["spec"]` for `/status`. See [`resets`].
+    /// Paths that this way of writing resets, so that nobody comes to own them by it: `["status"]`
+    /// for main resources, `["spec"]` for `/status`. See [`resets`].
     pub reset: &'a [&'a [&'a str]],
 }
 

@@ -1,8 +1,9 @@
 //! Type definitions: fields, their types, and how lists and maps are merged and owned.
 //!
-//! [`Definitions`] is a closed set of types that refer to each other by place. The built-in one comes from the committed
-//! table; a set for custom resources is made with [`Definitions::new`] from their structural schemas. A [`Schema`] is one
-//! type of a set: `Copy`, and what every function of this crate takes.
+//! [`Definitions`] is a closed set of types that refer to each other by place. The built-in one
+//! comes from the committed table; a set for custom resources is made with [`Definitions::new`]
+//! from their structural schemas. A [`Schema`] is one type of a set: `Copy`, and what every
+//! function of this crate takes.
 
 mod table;
 mod zero_fields;
@@ -48,7 +49,8 @@ pub enum Type {
     Map(Box<Type>),
     /// A struct, by its place among the definitions.
     Struct(usize),
-    /// The struct at this place if the value is an object, else the other type: `items` and `additionalProperties` of a JSON Schema.
+    /// The struct at this place if the value is an object, else the other type: `items` and
+    /// `additionalProperties` of a JSON Schema.
     Either(usize, Box<Type>),
 }
 
@@ -106,7 +108,8 @@ pub struct Field {
     pub list: ListKind,
     /// Whether the schema says outright that a list, map or struct is owned as one value.
     pub atomic: bool,
-    /// Whether the schema says outright that a struct is owned field by field, although its type is owned as one value.
+    /// Whether the schema says outright that a struct is owned field by field, although its type is
+    /// owned as one value.
     pub granular: bool,
     /// Merge key of strategic merge patches.
     pub merge_key: Option<Box<str>>,
@@ -116,14 +119,15 @@ pub struct Field {
     pub retain_keys: bool,
     /// Strategic merge patches replace the value, although it is a map.
     pub replace: bool,
-    /// A struct that the owner holds in place: it exists as soon as the owner does, so that no writer comes to own the field
-    /// itself.
+    /// A struct that the owner holds in place: it exists as soon as the owner does, so that no
+    /// writer comes to own the field itself.
     pub in_place: bool,
     /// Default of a field that list items are keyed by. Other defaults are the kinds' business.
     pub default: Option<Value>,
     /// How finely the value is owned.
     pub granularity: Granularity,
-    /// Kubernetes loses an empty value of the field: its Go struct holds it without a pointer and marks it `omitempty`.
+    /// Kubernetes loses an empty value of the field: its Go struct holds it without a pointer and
+    /// marks it `omitempty`.
     pub hidden_empty: bool,
     /// Go's encoder writes it although it is empty (no `omitempty`).
     shown_empty: bool,
@@ -388,7 +392,8 @@ impl<'a> Schema<'a> {
         std::ptr::eq(self.definitions, Definitions::builtin())
     }
 
-    /// Copies a type that does not refer to itself, with all that it refers to, into a set that is being built.
+    /// Copies a type that does not refer to itself, with all that it refers to, into a set that is
+    /// being built.
     pub fn copy_into(self, types: &mut Vec<Definition>) -> Type {
         let mut copy = self.root.clone();
         for field in &mut copy.fields {

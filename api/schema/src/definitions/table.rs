@@ -1,4 +1,5 @@
-//! Reads the committed table; its format is described in `tests/xtask/src/definitions.rs`, which makes it.
+//! Reads the committed table; its format is described in `tests/xtask/src/definitions.rs`, which
+//! makes it.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +48,8 @@ pub(super) fn parse(text: &str) -> Vec<Definition> {
     definitions
 }
 
-/// The type of `JSONSchemaPropsOrBool` and its siblings. OpenAPI, the source of the table, says nothing about them.
+/// The type of `JSONSchemaPropsOrBool` and its siblings. OpenAPI, the source of the table, says
+/// nothing about them.
 fn either(name: &str, places: &BTreeMap<&str, usize>) -> Option<Type> {
     let (package, other) = name.split_once("JSONSchemaPropsOr")?;
     let schema = *places.get(&*format!("{package}JSONSchemaProps"))?;
@@ -118,8 +120,9 @@ fn field<'a>(mut words: impl Iterator<Item = &'a str>, places: &BTreeMap<&str, u
     field
 }
 
-/// Reads how Go's structs hold their fields, which decides what becomes of empty values. That stands in the table of field
-/// numbers, whose format is described in `tests/xtask/src/numbers.rs`: `*` is a pointer, `!` is shown although it is empty.
+/// Reads how Go's structs hold their fields, which decides what becomes of empty values. That
+/// stands in the table of field numbers, whose format is described in `tests/xtask/src/numbers.rs`:
+/// `*` is a pointer, `!` is shown although it is empty.
 pub(super) fn read_go(definitions: &mut [Definition], numbers: &str) {
     let mut messages: BTreeMap<&str, Vec<(&str, bool, bool)>> = BTreeMap::new();
     let mut message = "";
@@ -173,7 +176,8 @@ fn shape(text: &str, places: &BTreeMap<&str, usize>) -> Type {
     }
 }
 
-/// References to scalars become the scalars themselves, and every field gets its granularity. Returns those of the types.
+/// References to scalars become the scalars themselves, and every field gets its granularity.
+/// Returns those of the types.
 pub(super) fn resolve(definitions: &mut [Definition]) -> Vec<Granularity> {
     let scalars: Vec<Option<Type>> = definitions.iter().map(|d| d.scalar.clone()).collect();
     for field in definitions.iter_mut().flat_map(Definition::members_mut) {
@@ -190,7 +194,8 @@ pub(super) fn resolve(definitions: &mut [Definition]) -> Vec<Granularity> {
             }
         })
         .collect();
-    // The source of the table lacks this default of a key: an item of `imagePullSecrets` may have no name.
+    // The source of the table lacks this default of a key: an item of `imagePullSecrets` may have
+    // no name.
     let references =
         definitions.iter_mut().filter(|d| &*d.name == "io.k8s.api.core.v1.LocalObjectReference");
     references.flat_map(Definition::members_mut).for_each(|name| name.default = Some("".into()));

@@ -1,4 +1,5 @@
-//! Fields that Go's encoder writes with their zero value: those without `omitempty`, and structs without a pointer.
+//! Fields that Go's encoder writes with their zero value: those without `omitempty`, and structs
+//! without a pointer.
 
 use api_json::{Value, json};
 

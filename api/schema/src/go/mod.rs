@@ -29,7 +29,8 @@ pub(crate) fn embedded(owner: &str, field: &str) -> Option<&'static str> {
     }
 }
 
-/// How the API server shows a body that it cannot read: its first 30 bytes, in hexadecimal unless they are JSON.
+/// How the API server shows a body that it cannot read: its first 30 bytes, in hexadecimal unless
+/// they are JSON.
 pub fn summary_of(body: &[u8]) -> String {
     const SHOWN_MAX: usize = 30;
     let shown = &body[..body.len().min(SHOWN_MAX)];

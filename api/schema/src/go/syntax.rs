@@ -1,6 +1,7 @@
 //! Syntax errors of Go's JSON scanner. It runs only on text that the real parser has refused.
 
-/// The message of `encoding/json`; `None` when its scanner finds nothing wrong (the text is bad in another way).
+/// The message of `encoding/json`; `None` when its scanner finds nothing wrong (the text is bad in
+/// another way).
 pub fn json_error(text: &[u8]) -> Option<String> {
     let mut scanner = Scanner { text, at: 0 };
     let result = scanner.value(0).and_then(|()| {

@@ -57,7 +57,8 @@ pub fn standard_properties(metadata: &str, dialect: Dialect) -> [(&'static str, 
     )
 }
 
-/// The built-in schemas of kinds, their lists and subresources, some `others`, and all that they refer to, by name.
+/// The built-in schemas of kinds, their lists and subresources, some `others`, and all that they
+/// refer to, by name.
 pub(super) fn of_kinds<'n>(
     kinds: &[&Kind],
     others: impl IntoIterator<Item = &'n str>,

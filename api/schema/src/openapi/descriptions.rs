@@ -1,4 +1,5 @@
-//! Descriptions of types and fields, which `kubectl explain` shows, from the committed `descriptions.txt`.
+//! Descriptions of types and fields, which `kubectl explain` shows, from the committed
+//! `descriptions.txt`.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;

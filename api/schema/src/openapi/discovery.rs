@@ -24,7 +24,8 @@ impl DiscoveryPath {
         Self { path: path.into(), schema, tag: tag.into(), id: id.into(), description }
     }
 
-    /// The paths above the group versions of built-in kinds. A group comes once for each of its kinds.
+    /// The paths above the group versions of built-in kinds. A group comes once for each of its
+    /// kinds.
     pub(super) fn above<'k>(kinds: &'k [&Kind]) -> impl Iterator<Item = Self> + 'k {
         let roots = [
             Self::new(

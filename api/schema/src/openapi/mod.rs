@@ -61,7 +61,8 @@ pub fn v3(kinds: &[&Kind]) -> Outline {
     )
 }
 
-/// All that decides the outline of [`v3`]. It has no custom name, so a cache by this key does not grow as groups come and go.
+/// All that decides the outline of [`v3`]. It has no custom name, so a cache by this key does not
+/// grow as groups come and go.
 pub fn v3_key(kinds: &[&Kind]) -> String {
     let builtin: Vec<_> =
         kinds.iter().filter(|kind| !kind.is_custom()).map(|kind| kind.schema).collect();
@@ -75,7 +76,8 @@ pub fn v3_paths(kind: &Kind) -> Bytes {
     members(&items.into())
 }
 
-/// The paths above group versions that have a v3 document of their own: `api`, `apis/apps`. Some come more than once.
+/// The paths above group versions that have a v3 document of their own: `api`, `apis/apps`. Some
+/// come more than once.
 pub fn v3_discovery_paths(kinds: &[&Kind]) -> Vec<String> {
     DiscoveryPath::above(kinds).map(|above| above.path).collect()
 }

@@ -1,9 +1,11 @@
-//! Outlines: OpenAPI documents with gaps for the custom kinds, so that a document of any size is sent piece by piece.
+//! Outlines: OpenAPI documents with gaps for the custom kinds, so that a document of any size is
+//! sent piece by piece.
 
 use api_json::Value;
 use bytes::Bytes;
 
-/// A document without the paths and schemas of custom kinds. Its fields are in the order in which they are sent.
+/// A document without the paths and schemas of custom kinds. Its fields are in the order in which
+/// they are sent.
 #[derive(Default)]
 pub struct Outline {
     /// All before the first path.

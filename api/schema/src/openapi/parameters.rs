@@ -1,6 +1,8 @@
-//! Descriptions of the parameters of operations. They are short: every operation of every kind repeats them.
+//! Descriptions of the parameters of operations. They are short: every operation of every kind
+//! repeats them.
 
-/// What a parameter means. Kubernetes' own tests search the document for phrases of the selectors and of `watch`.
+/// What a parameter means. Kubernetes' own tests search the document for phrases of the selectors
+/// and of `watch`.
 pub(super) fn description(name: &str) -> &'static str {
     match name {
         "allowWatchBookmarks" => "Send BOOKMARK events.",

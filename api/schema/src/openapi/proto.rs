@@ -1,7 +1,7 @@
 //! The Swagger document in protobuf, which is the only form that kubectl asks for (`/openapi/v2`).
 //!
-//! The messages are gnostic's `openapi.v2`; only those fields are named here that [`super::v2`] writes. One writer walks
-//! the JSON document along a table of messages.
+//! The messages are gnostic's `openapi.v2`; only those fields are named here that [`super::v2`]
+//! writes. One writer walks the JSON document along a table of messages.
 
 use api_json::{Map, Value};
 
@@ -26,7 +26,8 @@ enum Shape {
     Inside(&'static [u32], &'static Message),
     /// A list of messages, each inside others.
     Each(&'static [u32], &'static Message),
-    /// A map in a message of its own: a list at this number of a name at 1 and a value at 2, the value inside others.
+    /// A map in a message of its own: a list at this number of a name at 1 and a value at 2, the
+    /// value inside others.
     Entries(u32, &'static [u32], &'static Message),
     /// A type: a list of one.
     TypeName,

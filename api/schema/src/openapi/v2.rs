@@ -1,7 +1,7 @@
 //! The Swagger document (`/openapi/v2`), for older clients.
 //!
-//! It has every kind, and with many custom ones tens of megabytes. So it is sent as a sequence of fragments, and a definition that
-//! changes costs its own fragment only.
+//! It has every kind, and with many custom ones tens of megabytes. So it is sent as a sequence of
+//! fragments, and a definition that changes costs its own fragment only.
 
 use std::sync::OnceLock;
 
@@ -77,8 +77,8 @@ pub fn swagger_json(fragments: &[&SwaggerFragment]) -> Outline {
     }
 }
 
-/// The document in protobuf (gnostic's `openapi.v2.Document`), whose readers merge messages that follow each other. A run of
-/// paths has its schemas too.
+/// The document in protobuf (gnostic's `openapi.v2.Document`), whose readers merge messages that
+/// follow each other. A run of paths has its schemas too.
 pub fn swagger_protobuf(fragments: &[&SwaggerFragment]) -> Outline {
     let paths = runs(fragments.iter().map(|fragment| fragment.protobuf()));
     Outline { head: proto::encode(&head()).into(), paths, ..Outline::default() }

@@ -1,4 +1,5 @@
-//! The enums and defaults that documents show. They only inform: the kinds validate and fill in fields themselves.
+//! The enums and defaults that documents show. They only inform: the kinds validate and fill in
+//! fields themselves.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -25,7 +26,8 @@ pub(super) fn allowed(owner: &Definition, field: &'static Field) -> Option<Value
         by_field
     });
     let values = match (owner.short_name(), field.name()) {
-        // The table lacks the one enum of apiextensions, and has two that Kubernetes does not publish.
+        // The table lacks the one enum of apiextensions, and has two that Kubernetes does not
+        // publish.
         ("ValidationRule", "reason") => {
             "FieldValueDuplicate|FieldValueForbidden|FieldValueInvalid|FieldValueRequired"
         }
@@ -35,7 +37,8 @@ pub(super) fn allowed(owner: &Definition, field: &'static Field) -> Option<Value
     Some(values.split('|').map(Value::from).collect())
 }
 
-/// The default that Kubernetes declares for a field, or else the zero that its Go struct always writes.
+/// The default that Kubernetes declares for a field, or else the zero that its Go struct always
+/// writes.
 pub(super) fn default(owner: &Definition, field: &Field) -> Option<Value> {
     let owner = owner.short_name().trim_end_matches("VolumeSource").trim_end_matches("Persistent");
     Some(match (owner, field.name()) {

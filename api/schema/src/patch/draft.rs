@@ -1,11 +1,13 @@
-//! A JSON value under a patch. Inserting into a [`Value`] or removing from it moves all that follows, so that many operations on
-//! a large object would take quadratic time. Here they do not, and only what a patch enters is converted.
+//! A JSON value under a patch. Inserting into a [`Value`] or removing from it moves all that
+//! follows, so that many operations on a large object would take quadratic time. Here they do not,
+//! and only what a patch enters is converted.
 
 use std::collections::BTreeMap;
 
 use api_json::{Text, Value};
 
-/// Items of a list that are held together. The longest list that a request can hold then has about as many chunks.
+/// Items of a list that are held together. The longest list that a request can hold then has about
+/// as many chunks.
 const CHUNK_ITEMS: usize = 1024;
 
 /// A value that is being edited.
@@ -124,7 +126,8 @@ fn length(chunks: &[Vec<Draft>]) -> usize {
     chunks.iter().map(Vec::len).sum()
 }
 
-/// The chunk of an index, and the place in it. `beyond` is 1 where the place behind the last item counts too.
+/// The chunk of an index, and the place in it. `beyond` is 1 where the place behind the last item
+/// counts too.
 fn locate<'a>(
     chunks: &'a mut [Vec<Draft>],
     key: &str,

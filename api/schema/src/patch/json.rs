@@ -1,10 +1,12 @@
 //! JSON patch, as Kubernetes' library reads it (`gopkg.in/evanphx/json-patch.v4`).
 //!
 //! Clients and webhooks rely on where it departs from RFC 6902:
-//! - A missing field of an object that exists is null: `test` compares it with null, `replace` adds it, `copy` copies null.
+//! - A missing field of an object that exists is null: `test` compares it with null, `replace` adds
+//!   it, `copy` copies null.
 //! - A missing `value` is null.
 //! - An index may have a sign and leading zeros. A negative one counts from the end.
-//! - What stands before the first `/` of a path is ignored, and a `~` that escapes nothing is a `~`.
+//! - What stands before the first `/` of a path is ignored, and a `~` that escapes nothing is a
+//!   `~`.
 //! - Only `replace` and `test` take the empty path.
 //!
 //! Errors name paths of the patch, and never a value of the object: that may be a Secret.
@@ -27,8 +29,9 @@ const TEXT_FIELDS: [&str; 3] = ["op", "path", "from"];
 /// Applies a patch; on an error the target is as it was.
 ///
 /// # Errors
-/// `Malformed` when it is no list of objects, `TooLarge` beyond 10,000 operations, `TestFailed` when a `test` finds another
-/// value, `DoesNotApply` when an operation is none, a path is missing, or the target would grow too large or too deep.
+/// `Malformed` when it is no list of objects, `TooLarge` beyond 10,000 operations, `TestFailed`
+/// when a `test` finds another value, `DoesNotApply` when an operation is none, a path is missing,
+/// or the target would grow too large or too deep.
 pub fn apply(target: &mut Value, patch: &Value) -> Result<(), PatchError> {
     let operations = operations(patch)?;
     if operations.len() > OPERATIONS_MAX {

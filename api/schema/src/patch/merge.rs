@@ -19,7 +19,8 @@ pub fn apply(target: &mut Value, patch: &Value) -> Result<(), PatchError> {
     Ok(())
 }
 
-/// Removes the fields that a patch sets to null, in one pass: the removal of one field moves all that follow it.
+/// Removes the fields that a patch sets to null, in one pass: the removal of one field moves all
+/// that follow it.
 pub(super) fn remove_nulled(fields: &mut Map, changes: &Map) {
     if changes.iter().any(|(name, change)| change.is_null() && fields.contains_key(name)) {
         fields.retain(|name, _| !changes.get(name).is_some_and(Value::is_null));

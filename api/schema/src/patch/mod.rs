@@ -1,5 +1,5 @@
-//! Patches: JSON patch, JSON merge patch, strategic merge patch. The result may hold unknown fields and nulls:
-//! [`crate::check`] it.
+//! Patches: JSON patch, JSON merge patch, strategic merge patch. The result may hold unknown fields
+//! and nulls: [`crate::check`] it.
 
 mod draft;
 pub mod json;
@@ -28,7 +28,8 @@ pub enum PatchError {
     /// `the server rejected our request due to an error in our request`; this is the reason.
     #[error("{0}")]
     DoesNotApply(String),
-    /// A `test` of a JSON patch found another value at this path: 422, and for a policy no error at all.
+    /// A `test` of a JSON patch found another value at this path: 422, and for a policy no error at
+    /// all.
     #[error("testing value {0} failed: test failed")]
     TestFailed(String),
 }

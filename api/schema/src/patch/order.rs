@@ -1,5 +1,5 @@
-//! The order of a merged list: items that the patch names are in its order, the others stay where they are among those
-//! that both have.
+//! The order of a merged list: items that the patch names are in its order, the others stay where
+//! they are among those that both have.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ pub(super) fn places(items: &[Value], merge_key: Option<&str>) -> BTreeMap<Strin
     items.iter().enumerate().rev().map(|(place, item)| (identity(item, merge_key), place)).collect()
 }
 
-/// Orders `merged` by `wanted` (the order of the client) and `before` (the server's list until now).
+/// Orders `merged` by `wanted` (the order of the client) and `before` (the server's list until
+/// now).
 pub(super) fn normalize(
     merged: Vec<Value>,
     wanted: &[Value],

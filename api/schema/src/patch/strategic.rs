@@ -20,15 +20,15 @@ const RETAIN_KEYS: &str = "$retainKeys";
 const DELETE_FROM: &str = "$deleteFromPrimitiveList/";
 const ORDER: &str = "$setElementOrder/";
 
-/// Items and fields of the object that a patch may pass over: twice what the largest object has. A patch can name one item
-/// many times, and each time passes over its lists again.
+/// Items and fields of the object that a patch may pass over: twice what the largest object has. A
+/// patch can name one item many times, and each time passes over its lists again.
 const VISITS_MAX: usize = 1_000_000;
 
 /// Applies a patch to an object of a type. On an error the target is undefined: patch a copy.
 ///
 /// # Errors
-/// `Malformed` when a directive has the wrong shape, `Failed` when it makes no sense or an item of a merged list lacks its
-/// merge key.
+/// `Malformed` when a directive has the wrong shape, `Failed` when it makes no sense or an item of
+/// a merged list lacks its merge key.
 pub fn apply(schema: Schema<'_>, target: &mut Value, patch: &Value) -> Result<(), PatchError> {
     let (Value::Object(fields), Value::Object(changes)) = (target, patch) else {
         let found = kind_of(patch);

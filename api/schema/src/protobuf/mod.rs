@@ -1,8 +1,10 @@
-//! Objects as protobuf (`application/vnd.kubernetes.protobuf`), which client-go's typed clients send and ask for.
+//! Objects as protobuf (`application/vnd.kubernetes.protobuf`), which client-go's typed clients
+//! send and ask for.
 //!
-//! Field numbers come from the committed `table.txt`, shapes and JSON names from [`Definitions`]; one reader and one writer
-//! walk both. What is read looks as Go's own JSON of the same struct would: empty values appear or vanish as the struct's
-//! tags say. An object travels in an envelope (`runtime.Unknown` behind four magic bytes) that names its type.
+//! Field numbers come from the committed `table.txt`, shapes and JSON names from [`Definitions`];
+//! one reader and one writer walk both. What is read looks as Go's own JSON of the same struct
+//! would: empty values appear or vanish as the struct's tags say. An object travels in an envelope
+//! (`runtime.Unknown` behind four magic bytes) that names its type.
 
 mod envelope;
 mod error;

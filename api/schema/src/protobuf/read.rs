@@ -16,7 +16,8 @@ use crate::{Schema, parse};
 /// How deep messages may be nested.
 const DEPTH_MAX: usize = 100;
 
-/// Reads an object in its envelope. One that does not name its type is of the type that was expected.
+/// Reads an object in its envelope. One that does not name its type is of the type that was
+/// expected.
 ///
 /// # Errors
 /// For anything but a built-in type's message.
@@ -147,7 +148,8 @@ impl Reader {
         Ok(())
     }
 
-    /// A message of two fields, of which JSON shows one. The struct is at 1, or at 2 beside a boolean.
+    /// A message of two fields, of which JSON shows one. The struct is at 1, or at 2 beside a
+    /// boolean.
     fn either(
         &self,
         index: usize,

@@ -59,7 +59,8 @@ fn int_or_string(bytes: &[u8]) -> Result<Value, ReadError> {
     })
 }
 
-/// Writes what [`read`] reads. A value of another type than its own is left out: objects were checked before.
+/// Writes what [`read`] reads. A value of another type than its own is left out: objects were
+/// checked before.
 pub(super) fn write(out: &mut Vec<u8>, number: u32, ty: &Type, value: &Value) {
     match (ty, value) {
         (Type::String, Value::String(text)) => put_bytes(out, number, text.as_bytes()),

@@ -1,4 +1,5 @@
-//! Reads the committed table of field numbers; its format is described in `tests/xtask/src/numbers.rs`, which makes it.
+//! Reads the committed table of field numbers; its format is described in
+//! `tests/xtask/src/numbers.rs`, which makes it.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -94,7 +95,8 @@ fn short(name: &str) -> String {
     name.replace("io.k8s.apimachinery.pkg.", "m/").replace("io.k8s.api.", "a/")
 }
 
-/// The slots of a message whose JSON fields are those of a definition; inlined messages go behind `all`.
+/// The slots of a message whose JSON fields are those of a definition; inlined messages go behind
+/// `all`.
 fn message_slots(
     name: &str,
     definition: &Definition,

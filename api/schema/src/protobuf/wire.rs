@@ -119,7 +119,8 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, number: u32, value: &[u8]) {
     out.extend_from_slice(value);
 }
 
-/// [`put_bytes`] for content that is written in place. Most lengths take one byte; a longer one moves the content.
+/// [`put_bytes`] for content that is written in place. Most lengths take one byte; a longer one
+/// moves the content.
 pub(super) fn put_nested(out: &mut Vec<u8>, number: u32, content: impl FnOnce(&mut Vec<u8>)) {
     put_varint(out, u64::from(number) << 3 | 2);
     let length_at = out.len();

@@ -9,8 +9,8 @@ use super::wire::{put_bytes, put_nested, put_varint, varint_len};
 use crate::Schema;
 use crate::definitions::Type;
 
-/// An object of a type as a message, without an envelope. Fields go by number; what the type does not know, and what has
-/// no value of its type, is left out.
+/// An object of a type as a message, without an envelope. Fields go by number; what the type does
+/// not know, and what has no value of its type, is left out.
 pub fn message(schema: Schema<'static>, object: &Value) -> Vec<u8> {
     let mut out = Vec::with_capacity(512);
     if let Value::Object(map) = object {
@@ -19,7 +19,8 @@ pub fn message(schema: Schema<'static>, object: &Value) -> Vec<u8> {
     out
 }
 
-/// An object in its envelope, by what it says of its type; `None` for types that protobuf does not know.
+/// An object in its envelope, by what it says of its type; `None` for types that protobuf does not
+/// know.
 pub fn encode(object: &Value) -> Option<Vec<u8>> {
     let (api_version, kind) = (object["apiVersion"].as_str()?, object["kind"].as_str()?);
     let body = match (api_version, kind) {
@@ -44,7 +45,8 @@ pub fn encode(object: &Value) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// What the message of a list begins with: its metadata. Its items follow, each behind a [`list_item`].
+/// What the message of a list begins with: its metadata. Its items follow, each behind a
+/// [`list_item`].
 pub fn list_head(metadata: &Value) -> Vec<u8> {
     let mut out = Vec::new();
     if let Some(schema) = Schema::named("io.k8s.apimachinery.pkg.apis.meta.v1.ListMeta") {
@@ -53,8 +55,8 @@ pub fn list_head(metadata: &Value) -> Vec<u8> {
     out
 }
 
-/// A watch's event in its frame: the length in four bytes, big endian, and a `metav1.WatchEvent` around an object in its
-/// envelope.
+/// A watch's event in its frame: the length in four bytes, big endian, and a `metav1.WatchEvent`
+/// around an object in its envelope.
 pub fn watch_frame(event: &str, object: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(object.len() + event.len() + 32);
     out.extend([0; 4]);
@@ -76,7 +78,8 @@ pub fn partial_message(object: &Value) -> Vec<u8> {
     out
 }
 
-/// What stands before an item of `length` bytes in the message of a list: each list has its items at number 2.
+/// What stands before an item of `length` bytes in the message of a list: each list has its items
+/// at number 2.
 pub fn list_item(length: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(1 + varint_len(length as u64));
     out.push(2 << 3 | 2);

@@ -1,5 +1,5 @@
-//! Times and bytes, read strictly and written in a canonical form, so that equal values are equal text. Quantities are
-//! in `api_kinds::quantity`.
+//! Times and bytes, read strictly and written in a canonical form, so that equal values are equal
+//! text. Quantities are in `api_kinds::quantity`.
 
 mod base64;
 mod time;

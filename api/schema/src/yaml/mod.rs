@@ -1,7 +1,9 @@
-//! YAML 1.1 as Kubernetes reads it (`sigs.k8s.io/yaml`): the first document of a body as the JSON that it stands for.
+//! YAML 1.1 as Kubernetes reads it (`sigs.k8s.io/yaml`): the first document of a body as the JSON
+//! that it stands for.
 //!
-//! The parser knows the grammar of YAML. What a plain word means (`0644` is 420, `on` is true), how names that are no text
-//! become text, and that a merge overrides what stands before it, is decided here, for manifests rely on it.
+//! The parser knows the grammar of YAML. What a plain word means (`0644` is 420, `on` is true), how
+//! names that are no text become text, and that a merge overrides what stands before it, is decided
+//! here, for manifests rely on it.
 
 mod document;
 mod encoding;
@@ -62,7 +64,8 @@ struct Budget {
 }
 
 impl Budget {
-    /// Goyaml's bound for documents that [`ALIASED_NODES_MAX`] admits: 99 of 100 nodes may come of aliases.
+    /// Goyaml's bound for documents that [`ALIASED_NODES_MAX`] admits: 99 of 100 nodes may come of
+    /// aliases.
     fn has_too_many_aliases(&self) -> bool {
         self.nodes > 1000 && self.aliased * 100 > self.nodes * 99
     }
@@ -70,7 +73,8 @@ impl Budget {
 
 /// Text that aliases may add: as much as a body may have, and twice what can be stored.
 const ALIASED_BYTES_MAX: usize = 3 << 20;
-/// Nodes that aliases may add. A list of a hundred variables that a hundred containers share has half as many.
+/// Nodes that aliases may add. A list of a hundred variables that a hundred containers share has
+/// half as many.
 const ALIASED_NODES_MAX: usize = 100_000;
 
 struct Decoder<'d, 'text> {
@@ -154,7 +158,8 @@ impl<'d, 'text> Decoder<'d, 'text> {
         Ok(if is_null { Resolved::Null } else { resolved })
     }
 
-    /// Puts the fields of a mapping into a map, in their order: a merge overrides what stands before it.
+    /// Puts the fields of a mapping into a map, in their order: a merge overrides what stands
+    /// before it.
     fn fill(&mut self, map: &mut Map, pairs: &'d [(usize, usize)]) -> Result<(), String> {
         let document = self.document;
         for (key, value) in pairs {

@@ -72,8 +72,8 @@ impl<'a> Parts<'a> {
         }
     }
 
-    /// Whether Kubernetes writes the text back as it is: the short way takes for canonical what looks so at a glance, and not
-    /// quite all of that is.
+    /// Whether Kubernetes writes the text back as it is: the short way takes for canonical what
+    /// looks so at a glance, and not quite all of that is.
     pub(super) fn stands(&self) -> bool {
         if !self.is_short() || self.whole.is_empty() {
             return false;

@@ -1,7 +1,9 @@
-//! kube-rs against Trireme: typed objects, server-side apply, and a reflector that keeps up with what happens.
+//! kube-rs against Trireme: typed objects, server-side apply, and a reflector that keeps up with
+//! what happens.
 //!
-//! In a Cargo.toml: `kube = { version = "5", features = ["runtime"] }`, `k8s-openapi = { version = "0.29", features =
-//! ["v1_37"] }`, `futures`, `serde_json`, `anyhow` and `tokio`.
+//! In a Cargo.toml: `kube = { version = "5", features = ["runtime"] }`,
+//! `k8s-openapi = { version = "0.29", features = ["v1_37"] }`, `futures`, `serde_json`, `anyhow`
+//! and `tokio`.
 
 use anyhow::{Context, Result, ensure};
 use futures::StreamExt;

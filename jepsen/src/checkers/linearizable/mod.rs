@@ -1,4 +1,5 @@
-//! Linearizability: there is an order of all calls, true to real time, in which each object behaves as if it were in one place.
+//! Linearizability: there is an order of all calls, true to real time, in which each object behaves
+//! as if it were in one place.
 
 mod object;
 mod search;

@@ -43,7 +43,8 @@ pub enum Action {
     Delete(Option<u64>, Outcome),
 }
 
-/// An object that may not exist. Each value is written at most once, so that a value identifies a version.
+/// An object that may not exist. Each value is written at most once, so that a value identifies a
+/// version.
 pub struct ObjectModel;
 
 impl Model for ObjectModel {
@@ -91,7 +92,8 @@ pub(super) fn search_order(ops: &[&Op], deadline: Instant) -> SearchResult {
     search::<ObjectModel>(&intervals, deadline)
 }
 
-/// Gives one value to all writes whose value no call has read or expects. The search need not tell those apart.
+/// Gives one value to all writes whose value no call has read or expects. The search need not tell
+/// those apart.
 pub fn merge_unseen_values(calls: &mut [Interval<Action>]) {
     let seen_by = |call: &Interval<Action>| match call.action {
         Action::Read(value) | Action::Delete(value, _) => value,

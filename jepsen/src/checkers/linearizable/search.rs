@@ -1,7 +1,9 @@
-//! The search for a linearization: Wing and Gong's, with Lowe's cache of configurations that lead nowhere.
+//! The search for a linearization: Wing and Gong's, with Lowe's cache of configurations that lead
+//! nowhere.
 //!
-//! Sources: J. M. Wing, C. Gong, "Testing and verifying concurrent objects" (1993); G. Lowe, "Testing for
-//! linearizability" (2017); A. Athalye's porcupine, whose doubly linked list of calls and returns this follows.
+//! Sources: J. M. Wing, C. Gong, "Testing and verifying concurrent objects" (1993); G. Lowe,
+//! "Testing for linearizability" (2017); A. Athalye's porcupine, whose doubly linked list of calls
+//! and returns this follows.
 
 use std::collections::HashSet;
 use std::hash::Hash;
@@ -17,8 +19,8 @@ pub trait Model {
     /// The state at the beginning.
     fn initial() -> Self::State;
 
-    /// The state after an action, or `None` when it cannot have had this result in this state. An action of unknown
-    /// result that took effect always has a state after it.
+    /// The state after an action, or `None` when it cannot have had this result in this state. An
+    /// action of unknown result that took effect always has a state after it.
     fn step(state: &Self::State, action: &Self::Action) -> Option<Self::State>;
 }
 
@@ -50,7 +52,8 @@ const STEPS_PER_CHECK: u32 = 4096;
 /// The end of the list, or no call.
 const NONE: usize = usize::MAX;
 
-/// Calls and returns in order of time, as a doubly linked list, from which a call can be removed and put back.
+/// Calls and returns in order of time, as a doubly linked list, from which a call can be removed
+/// and put back.
 struct EventList {
     next: Vec<usize>,
     previous: Vec<usize>,
@@ -121,8 +124,9 @@ impl EventList {
     }
 }
 
-/// Whether `next` needs the endless call before it, which ran in state `before`, to end in state `after`. If not, another order leaves
-/// that call out or has it later. Skipping such orders keeps an outage's many unknown results from making the search exponential.
+/// Whether `next` needs the endless call before it, which ran in state `before`, to end in state
+/// `after`. If not, another order leaves that call out or has it later. Skipping such orders keeps
+/// an outage's many unknown results from making the search exponential.
 fn depends_on<M: Model>(
     next: &Interval<M::Action>,
     endless: &M::Action,
@@ -134,7 +138,8 @@ fn depends_on<M: Model>(
     without != *after && !can_follow
 }
 
-/// For each endless call, the equal one that began last before it. Either can take the other's place later, so the search takes them in turn.
+/// For each endless call, the equal one that began last before it. Either can take the other's
+/// place later, so the search takes them in turn.
 fn earlier_twins<A: PartialEq>(calls: &[Interval<A>]) -> Vec<Option<usize>> {
     let mut endless: Vec<usize> =
         (0..calls.len()).filter(|call| calls[*call].ended.is_none()).collect();
@@ -149,7 +154,8 @@ fn earlier_twins<A: PartialEq>(calls: &[Interval<A>]) -> Vec<Option<usize>> {
     twins
 }
 
-/// Searches for an order of the calls, true to real time, that the model allows. A call that has no end need not be in it.
+/// Searches for an order of the calls, true to real time, that the model allows. A call that has no
+/// end need not be in it.
 pub fn search<M: Model>(calls: &[Interval<M::Action>], deadline: Instant) -> SearchResult {
     let mut list = EventList::new(calls);
     let twins = earlier_twins(calls);

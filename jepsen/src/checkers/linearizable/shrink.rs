@@ -9,9 +9,9 @@ use crate::common::history::{End, Op};
 /// How long shrinking may take.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Shortens a history that has no linearization to one that has none either. Only calls are left out without which a
-/// linearizable history stays linearizable: those after a moment (calls that last then end as *info*), and those
-/// without effect.
+/// Shortens a history that has no linearization to one that has none either. Only calls are left
+/// out without which a linearizable history stays linearizable: those after a moment (calls that
+/// last then end as *info*), and those without effect.
 pub(super) fn shrink(ops: &[&Op]) -> Vec<Op> {
     let deadline = Instant::now() + LIMIT;
     let impossible =

@@ -10,8 +10,8 @@ pub(super) fn shortest(graph: &Graph, max: usize) -> Vec<Vec<Edge>> {
     components.iter().filter_map(|component| through(graph, component)).take(max).collect()
 }
 
-/// The strongly connected components with more than one transaction: Tarjan's algorithm, without recursion, for
-/// histories are long.
+/// The strongly connected components with more than one transaction: Tarjan's algorithm, without
+/// recursion, for histories are long.
 fn components(graph: &Graph) -> Vec<BTreeSet<usize>> {
     const UNSEEN: usize = usize::MAX;
     let count = graph.after.len();

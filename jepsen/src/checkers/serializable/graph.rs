@@ -102,7 +102,8 @@ impl Graph {
         graph
     }
 
-    /// Adds dependencies by real time. Only the last transactions before each are linked: the others follow from those.
+    /// Adds dependencies by real time. Only the last transactions before each are linked: the
+    /// others follow from those.
     fn real_time(&mut self, transactions: &[Transaction<'_>]) {
         let mut moments = Vec::new();
         for (number, transaction) in transactions.iter().enumerate() {
@@ -131,8 +132,8 @@ impl Graph {
     }
 }
 
-/// For each list, the transactions whose elements were never read. Lists only grow: such an element comes after all that were
-/// read, or was never appended.
+/// For each list, the transactions whose elements were never read. Lists only grow: such an element
+/// comes after all that were read, or was never appended.
 fn unseen<'a>(
     writers: &BTreeMap<(&'a str, u64), usize>,
     orders: &BTreeMap<String, Vec<u64>>,

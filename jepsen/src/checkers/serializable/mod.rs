@@ -1,7 +1,9 @@
-//! Strict serializability of transactions on lists. Each transaction reads lists and appends to lists, every element once: so a
-//! list shows the order in which its elements were appended, and with that the order of the transactions.
+//! Strict serializability of transactions on lists. Each transaction reads lists and appends to
+//! lists, every element once: so a list shows the order in which its elements were appended, and
+//! with that the order of the transactions.
 //!
-//! Source: K. Kingsbury, P. Alvaro, "Elle: inferring isolation anomalies from experimental observations" (2020).
+//! Source: K. Kingsbury, P. Alvaro, "Elle: inferring isolation anomalies from experimental
+//! observations" (2020).
 
 mod cycles;
 mod graph;
@@ -129,7 +131,8 @@ fn internal(transactions: &[Transaction<'_>], result: &mut CheckResult) {
     }
 }
 
-/// The order of each list's elements: that of the longest read, of which every other read must be a prefix.
+/// The order of each list's elements: that of the longest read, of which every other read must be a
+/// prefix.
 fn orders(
     transactions: &[Transaction<'_>],
     result: &mut CheckResult,
@@ -137,7 +140,8 @@ fn orders(
     let mut longest: BTreeMap<String, (Vec<u64>, &Op)> = BTreeMap::new();
     let mut sound = true;
     for transaction in transactions {
-        // What a transaction appends before it reads is at the end of the list, and is part of the order.
+        // What a transaction appends before it reads is at the end of the list, and is part of the
+        // order.
         for step in &transaction.steps {
             let Step::Read(key, elements) = step else { continue };
             let mut sorted = elements.clone();

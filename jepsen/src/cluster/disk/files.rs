@@ -1,6 +1,7 @@
 //! The files of a simulated disk: what was written, and what of it survives a loss of power.
 //!
-//! They promise what POSIX does and no more: a file's content survives once the file was synced, its name once the folder was.
+//! They promise what POSIX does and no more: a file's content survives once the file was synced,
+//! its name once the folder was.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
@@ -265,7 +266,8 @@ impl Files {
 
     /// Syncs a file or a folder, as fsync does.
     pub(super) fn sync(&mut self, number: InodeNumber) -> Result<(), FileError> {
-        // A folder has one name: after a loss of power it must not be both where it was moved from and where it was moved to.
+        // A folder has one name: after a loss of power it must not be both where it was moved from
+        // and where it was moved to.
         let inside = self.folder(number).into_iter().flat_map(|folder| folder.names.values());
         let folders: BTreeSet<InodeNumber> =
             inside.copied().filter(|inner| self.folder(*inner).is_ok()).collect();
@@ -292,8 +294,8 @@ impl Files {
         Ok(())
     }
 
-    /// The power fails: what was not synced is lost, but for so many percent of the pages, which had reached the disk
-    /// by chance.
+    /// The power fails: what was not synced is lost, but for so many percent of the pages, which
+    /// had reached the disk by chance.
     pub(super) fn lose_power(&mut self, random: &mut StdRng, kept_percent: u32) {
         for inode in self.inodes.values_mut() {
             inode.opened = 0;
@@ -305,7 +307,8 @@ impl Files {
         self.sweep();
     }
 
-    /// Flips one bit in a file whose name has one of these endings. Returns the file, the bit and the name.
+    /// Flips one bit in a file whose name has one of these endings. Returns the file, the bit and
+    /// the name.
     pub(super) fn flip(
         &mut self,
         random: &mut StdRng,
@@ -344,7 +347,8 @@ impl Files {
         }
     }
 
-    /// Frees files that are not open and that no folder holds, neither now nor after a loss of power.
+    /// Frees files that are not open and that no folder holds, neither now nor after a loss of
+    /// power.
     fn sweep(&mut self) {
         let mut held: BTreeSet<InodeNumber> = [ROOT].into();
         let mut open: Vec<InodeNumber> = vec![ROOT];

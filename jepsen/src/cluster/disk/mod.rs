@@ -1,5 +1,5 @@
-//! A simulated disk under a master: a file system in memory, mounted by FUSE. It loses what was not synced when the
-//! power fails, and can be slow, be full, or flip a bit.
+//! A simulated disk under a master: a file system in memory, mounted by FUSE. It loses what was not
+//! synced when the power fails, and can be slow, be full, or flip a bit.
 
 mod files;
 mod mount;
@@ -57,7 +57,8 @@ impl Disk {
         &self.folder
     }
 
-    /// Loses what was not synced, but for so many percent of the pages. No process may use the disk.
+    /// Loses what was not synced, but for so many percent of the pages. No process may use the
+    /// disk.
     pub fn lose_power(&self, random: &mut StdRng, kept_percent: u32) {
         self.state.files.lock().lose_power(random, kept_percent);
     }
@@ -117,7 +118,8 @@ mod tests {
             .ok()
     }
 
-    /// The kernel keeps its own count of a file's links, and refuses to link a file whose count is zero.
+    /// The kernel keeps its own count of a file's links, and refuses to link a file whose count is
+    /// zero.
     #[test]
     fn a_file_can_be_linked_after_a_link_is_removed() {
         let folder = tempfile::tempdir().expect("a folder");

@@ -21,8 +21,9 @@ const TTL: Duration = Duration::ZERO;
 /// Several, so that a slow sync does not block other requests.
 const THREADS: usize = 6;
 const BLOCK: u32 = 4096;
-/// The number of links that is reported for every file. The kernel decrements its copy at each unlink, and refuses to
-/// link a file whose copy has reached 0: so the number is larger than the number of unlinks that can come together.
+/// The number of links that is reported for every file. The kernel decrements its copy at each
+/// unlink, and refuses to link a file whose copy has reached 0: so the number is larger than the
+/// number of unlinks that can come together.
 const LINKS: u32 = 1 << 16;
 /// How often a delayed sync checks whether it may end.
 const TICK: Duration = Duration::from_millis(5);

@@ -1,7 +1,7 @@
 //! Masters in network namespaces, connected by a relay that injects faults.
 //!
-//! The network is isolated: each namespace has a loopback and a tun device whose other end is the relay, a thread of
-//! this process. Packets go nowhere else.
+//! The network is isolated: each namespace has a loopback and a tun device whose other end is the
+//! relay, a thread of this process. Packets go nowhere else.
 
 mod namespace;
 mod relay;
@@ -37,11 +37,12 @@ pub struct Network {
     _relay: Relay,
 }
 
-/// Moves this thread, and all that it starts from now on, into an isolated network namespace, and into a mount namespace, whose
-/// mounts end with the last process in it.
+/// Moves this thread, and all that it starts from now on, into an isolated network namespace, and
+/// into a mount namespace, whose mounts end with the last process in it.
 ///
 /// # Errors
-/// When the operating system refuses: not root, no namespaces, or a tool is missing. Then the thread stays where it was.
+/// When the operating system refuses: not root, no namespaces, or a tool is missing. Then the
+/// thread stays where it was.
 pub fn enter() -> Result<()> {
     let home = Namespace::current()?;
     namespace::unshare(UnshareFlags::NEWNET | UnshareFlags::NEWNS).context("making namespaces")?;
@@ -55,8 +56,9 @@ pub fn enter() -> Result<()> {
 }
 
 impl Network {
-    /// Creates a namespace for each master and one more, and connects them and the clients' namespace by a relay. Links between
-    /// masters have the usual conditions unless a fault changes them.
+    /// Creates a namespace for each master and one more, and connects them and the clients'
+    /// namespace by a relay. Links between masters have the usual conditions unless a fault changes
+    /// them.
     ///
     /// # Errors
     /// When the kernel has no tun devices, or `ip` is missing.

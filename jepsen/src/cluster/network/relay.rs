@@ -1,5 +1,5 @@
-//! The relay between namespaces: it reads packets from their tun devices and delivers them, or loses, duplicates and
-//! delays them.
+//! The relay between namespaces: it reads packets from their tun devices and delivers them, or
+//! loses, duplicates and delays them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -22,7 +22,8 @@ use crate::common::random::seeded;
 const PACKET_BYTES_MAX: usize = 16 * 1024;
 /// How often a relay without traffic checks whether it has to end.
 const IDLE: Duration = Duration::from_millis(50);
-/// A link with limited bandwidth drops a packet that would wait longer than this, as a router with an ordinary buffer does.
+/// A link with limited bandwidth drops a packet that would wait longer than this, as a router with
+/// an ordinary buffer does.
 const QUEUE_MAX: Duration = Duration::from_millis(50);
 
 /// A thread that relays until this value is dropped.
@@ -111,7 +112,8 @@ impl Switch {
     }
 
     fn route(&mut self, from: usize, packet: &[u8]) {
-        // IPv4 only, with the destination at byte 16. IPv6 is not configured: its discovery packets are dropped.
+        // IPv4 only, with the destination at byte 16. IPv6 is not configured: its discovery packets
+        // are dropped.
         if packet.len() < 20 || packet[0] >> 4 != 4 {
             return;
         }

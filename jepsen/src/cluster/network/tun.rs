@@ -27,8 +27,8 @@ struct Request {
     rest: [u8; 22],
 }
 
-/// Creates the device in the calling thread's namespace, with this address in a /24. Each read or write of the file is
-/// a packet, and does not block.
+/// Creates the device in the calling thread's namespace, with this address in a /24. Each read or
+/// write of the file is a packet, and does not block.
 pub(super) fn open(address: [u8; 4]) -> Result<File> {
     let file = OpenOptions::new()
         .read(true)

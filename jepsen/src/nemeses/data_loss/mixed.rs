@@ -1,6 +1,8 @@
-//! The disks of a minority are emptied, partly deleted or restored from old copies, during a power cut or a membership change.
+//! The disks of a minority are emptied, partly deleted or restored from old copies, during a power
+//! cut or a membership change.
 //!
-//! A restored disk is found out only by a master that has kept running and is reachable, so it meets no power cut or network fault.
+//! A restored disk is found out only by a master that has kept running and is reachable, so it
+//! meets no power cut or network fault.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -27,7 +29,8 @@ pub static NEMESIS: Nemesis = Nemesis {
     text: "a minority's disks are emptied, partly deleted or restored from old copies; also in a blackout, or while a master joins",
     layer: Layer::Process,
     requires: Requirement::Files,
-    // The data is lost at the end. By then the other masters know that even a new copy is out of date.
+    // The data is lost at the end. By then the other masters know that even a new copy is out of
+    // date.
     lasts_ms: (2500, 4000),
     draw: |random, masters| {
         let target = Target::draw(random, masters, false);
@@ -73,8 +76,8 @@ fn old_copy(data: &Path) -> PathBuf {
     data.with_extension("old")
 }
 
-/// Copies a master's data, unless a copy with its present id exists. So copies grow older with the round. One with an earlier id
-/// would start as a removed member.
+/// Copies a master's data, unless a copy with its present id exists. So copies grow older with the
+/// round. One with an earlier id would start as a removed member.
 async fn keep_copy(round: &Round, index: usize) -> Result<()> {
     let data = round.cluster.data(index);
     let copy = old_copy(&data);
@@ -155,7 +158,8 @@ impl Fault for DiskLoss {
                 self.losses.push((index, loss));
             }
             let may_exit = self.losses.iter().map(|(index, _)| *index).collect();
-            // The master that joins may get a vote, and then the first masters alone do not tell what a majority is.
+            // The master that joins may get a vote, and then the first masters alone do not tell
+            // what a majority is.
             let slows = self.circumstance == Circumstance::Join;
             Impact { may_exit, slows, ..Impact::down(text, self.stopped(round)) }
         }

@@ -1,6 +1,7 @@
-//! A disk that is restored to an earlier state, as from a snapshot of a virtual machine or volume: the master has lost
-//! votes that it granted and entries that it acknowledged. It must not vote under its old id; it rejoins under a new
-//! one. That takes a witness that it reaches at its start, so the network has no fault then.
+//! A disk that is restored to an earlier state, as from a snapshot of a virtual machine or volume:
+//! the master has lost votes that it granted and entries that it acknowledged. It must not vote
+//! under its old id; it rejoins under a new one. That takes a witness that it reaches at its start,
+//! so the network has no fault then.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,6 @@
-//! A majority starts with empty data directories, as when volumes are not mounted after a power cut. The others start later, and
-//! slowly. No master may serve: it could only do so in a second cluster. Then the volumes are back, and nothing may be lost.
+//! A majority starts with empty data directories, as when volumes are not mounted after a power
+//! cut. The others start later, and slowly. No master may serve: it could only do so in a second
+//! cluster. Then the volumes are back, and nothing may be lost.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -109,7 +110,8 @@ impl Fault for Unmounted {
             }
             round.expect("one founding", self.check_that_all_wait(round)).await;
             self.slow_survivors(round, Duration::ZERO);
-            // None may still run without its data when a quorum is back, or it would rejoin under a new id.
+            // None may still run without its data when a quorum is back, or it would rejoin under a
+            // new id.
             self.emptied.iter().try_for_each(|index| round.cluster.kill(*index))?;
             for index in &self.emptied {
                 directory::replace(&volume(round, *index), &round.cluster.data(*index))?;

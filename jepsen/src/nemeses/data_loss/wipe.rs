@@ -1,5 +1,6 @@
-//! A master that loses its data: it is killed, its data folder deleted, and it is started as if for the first time. It
-//! must not vote under its old id; it rejoins under a new one, and replaces the old member.
+//! A master that loses its data: it is killed, its data folder deleted, and it is started as if for
+//! the first time. It must not vote under its old id; it rejoins under a new one, and replaces the
+//! old member.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

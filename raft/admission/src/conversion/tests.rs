@@ -1,4 +1,5 @@
-//! An exhaustive search over the orders of events of three members: steps with any peers unreachable, crashes, and faults of disks.
+//! An exhaustive search over the orders of events of three members: steps with any peers
+//! unreachable, crashes, and faults of disks.
 
 use std::collections::{BTreeSet, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -267,7 +268,8 @@ impl World {
     }
 }
 
-/// Visits every state with up to `faults_max` faults. With `has_delays`, other events come between a decision and its effect.
+/// Visits every state with up to `faults_max` faults. With `has_delays`, other events come between
+/// a decision and its effect.
 fn search(first: World, faults: &[Fault], faults_max: u64, has_delays: bool, check: fn(&World)) {
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     let mut seen = HashSet::new();

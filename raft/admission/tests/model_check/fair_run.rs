@@ -1,4 +1,5 @@
-//! Liveness, by a bounded fair run from each state. stateright's `eventually` misses failures that end in a cycle.
+//! Liveness, by a bounded fair run from each state. stateright's `eventually` misses failures that
+//! end in a cycle.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::world::{Budget, MACHINES, World};
 const ROUNDS: usize = 24;
 
 impl Cluster {
-    /// Whether each smallest majority of sound members serves while all others stay silent, and all machines do together.
+    /// Whether each smallest majority of sound members serves while all others stay silent, and all
+    /// machines do together.
     pub fn is_live(&self, world: &World) -> bool {
         if world.acknowledged[0].is_empty() {
             return world.unsound != 0 || self.serves(world, self.machines);
@@ -24,8 +26,8 @@ impl Cluster {
                 let disk = &world[*at].disk;
                 has(latest.members, disk.id) && [0, disk.birth].contains(&latest.birth(disk.id))
             };
-            // A change that is not committed yet needs its quorum too. A learner with the latest log votes for nobody, and
-            // cannot campaign. Both limits are Raft's own.
+            // A change that is not committed yet needs its quorum too. A learner with the latest
+            // log votes for nobody, and cannot campaign. Both limits are Raft's own.
             let is_majority = |machines: Set| {
                 let logs = elements(machines)
                     .map(|at| &world[at].disk.log)
@@ -70,7 +72,8 @@ impl Cluster {
         false
     }
 
-    /// Every machine takes its next steps. Returns whether all have committed a new entry after those that were acknowledged.
+    /// Every machine takes its next steps. Returns whether all have committed a new entry after
+    /// those that were acknowledged.
     pub fn round(&self, world: &mut World, among: Set) -> bool {
         for at in elements(among) {
             let stage = |world: &World| {

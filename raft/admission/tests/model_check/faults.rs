@@ -137,7 +137,8 @@ impl World {
         }
     }
 
-    /// Whether this machine runs from a copy, and was not judged yet. Its witnesses answer before its timer runs out.
+    /// Whether this machine runs from a copy, and was not judged yet. Its witnesses answer before
+    /// its timer runs out.
     pub fn awaits_witnesses(&self, at: u8) -> bool {
         self.copy.as_ref().is_some_and(|copy| copy.machine == at && copy.disk.is_none())
     }

@@ -1,6 +1,8 @@
-//! The model check of admission: every order of events within the bounds of each scenario, with the rules that ship.
+//! The model check of admission: every order of events within the bounds of each scenario, with the
+//! rules that ship.
 //!
-//! `TRIREME_TEST_LARGE_MODEL=1` takes the larger bounds, of up to four million states. Far more would not fit into a hosted job.
+//! `TRIREME_TEST_LARGE_MODEL=1` takes the larger bounds, of up to four million states. Far more
+//! would not fit into a hosted job.
 
 mod fair_run;
 mod faults;
@@ -25,7 +27,8 @@ struct Scenario {
     serving: u8,
     /// The ids that are to be replaced.
     leaving: Set,
-    /// Elections, entries, crashes, lost disks, restored disks and restored backups: for CI, and for the night.
+    /// Elections, entries, crashes, lost disks, restored disks and restored backups: for CI, and
+    /// for the night.
     bounds: [[u8; 6]; 2],
 }
 
@@ -45,7 +48,8 @@ const SCENARIOS: [Scenario; 9] = [
 /// What fails without a rule.
 enum Evidence {
     Scenario(&'static str),
-    /// A test in `src/tests.rs`. These rules shorten a wait, or help beyond the bounds or the fault model.
+    /// A test in `src/tests.rs`. These rules shorten a wait, or help beyond the bounds or the fault
+    /// model.
     Test(&'static str),
 }
 

@@ -73,7 +73,8 @@ impl Cluster {
         events
     }
 
-    /// The joins, elections and entries that are possible among these machines. Those that reach most come last.
+    /// The joins, elections and entries that are possible among these machines. Those that reach
+    /// most come last.
     pub fn raft_events(&self, world: &World, at: u8, among: Set) -> Vec<Event> {
         let quorums = |of: u8, others: Set| {
             subsets(others & among).filter(move |some| world.has_quorum(of, *some))

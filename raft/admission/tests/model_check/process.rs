@@ -1,4 +1,5 @@
-//! A process: the steps of its start and its questions. This does for the model what `raft/node/src/admission` does for the product.
+//! A process: the steps of its start and its questions. This does for the model what
+//! `raft/node/src/admission` does for the product.
 
 use raft_admission::{
     Admission, Birth, Decision, Disk, Log, Loss, MemberId, Position, Reply, Settings, Stage,

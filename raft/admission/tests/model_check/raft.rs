@@ -1,4 +1,5 @@
-//! Raft in large steps: an election or an entry reaches any set of members at once. Leaving members out models partitions.
+//! Raft in large steps: an election or an entry reaches any set of members at once. Leaving members
+//! out models partitions.
 
 use raft_admission::is_same_founding;
 
@@ -63,7 +64,8 @@ impl World {
         self.witness(all);
     }
 
-    /// The membership after autopilot's next change. It replaces `leaving`, and each id that has a successor on its machine.
+    /// The membership after autopilot's next change. It replaces `leaving`, and each id that has a
+    /// successor on its machine.
     pub fn next_membership(&self, leader: u8, leaving: Set) -> Membership {
         let own = &self[leader];
         let mut next = own.membership();
@@ -89,7 +91,8 @@ impl World {
         next
     }
 
-    /// The leader appends an entry, and these followers store its log. A quorum commits it, and learns who has stored it.
+    /// The leader appends an entry, and these followers store its log. A quorum commits it, and
+    /// learns who has stored it.
     pub fn append(&mut self, leader: u8, followers: Set, membership: Membership) {
         let vote = self[leader].vote();
         let serial = self.budget.entries;

@@ -121,7 +121,8 @@ pub struct World {
     pub copy: Option<DiskCopy>,
     /// The machines whose disks have lost something, and were not rebuilt yet.
     pub unsound: Set,
-    /// The longest log that a leader has committed: of the first cluster, and of one that was restored from a backup.
+    /// The longest log that a leader has committed: of the first cluster, and of one that was
+    /// restored from a backup.
     pub acknowledged: [Vec<Entry>; 2],
     pub budget: Budget,
     pub violation: Option<Violation>,

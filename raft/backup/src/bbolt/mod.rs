@@ -1,18 +1,20 @@
 //! bbolt: the database format in which etcd keeps its data, as far as snapshots need it.
 //!
-//! A file consists of pages. The first two hold metadata; the valid one with the higher transaction id counts. It names the
-//! root page of a B+tree whose entries are the buckets. A bucket is a tree of its own, or small enough to be inline in its
-//! parent's page. Numbers are little-endian, as on every machine that etcd runs on.
+//! A file consists of pages. The first two hold metadata; the valid one with the higher transaction
+//! id counts. It names the root page of a B+tree whose entries are the buckets. A bucket is a tree
+//! of its own, or small enough to be inline in its parent's page. Numbers are little-endian, as on
+//! every machine that etcd runs on.
 //!
 //! Source: bbolt's page.go, meta.go, bucket.go, node.go.
 
 pub(crate) mod read;
 pub(crate) mod write;
 
-/// Size of the page header: id (8 bytes), flags (2), count of elements (2), pages beyond the first (4).
+/// Size of the page header: id (8 bytes), flags (2), count of elements (2), pages beyond the first
+/// (4).
 const PAGE_HEAD: usize = 16;
-/// Size of an element. Of a leaf: flags, offset of the key from here, key and value length, 4 bytes each. Of a branch:
-/// offset, key length, page.
+/// Size of an element. Of a leaf: flags, offset of the key from here, key and value length, 4 bytes
+/// each. Of a branch: offset, key length, page.
 const ELEMENT: usize = 16;
 /// Size of a bucket's header: root page and sequence. Root 0 means that an inline page follows.
 const BUCKET_HEAD: usize = 16;

@@ -1,4 +1,5 @@
-//! Reading buckets of a bbolt file. Nothing in the file is trusted: offsets, counts and depths are checked.
+//! Reading buckets of a bbolt file. Nothing in the file is trusted: offsets, counts and depths are
+//! checked.
 
 use super::{
     BRANCH, BUCKET_HEAD, ELEMENT, IS_BUCKET, LEAF, MAGIC, META, PAGE_HEAD, VERSION, fnv, u16_at,
@@ -130,8 +131,8 @@ impl<'a, F: ReadAt + ?Sized> Database<'a, F> {
         Ok(true)
     }
 
-    /// `unread` is how many bytes of the file are left. No page belongs to a tree twice: branches that share their children
-    /// would multiply the work with each level.
+    /// `unread` is how many bytes of the file are left. No page belongs to a tree twice: branches
+    /// that share their children would multiply the work with each level.
     fn tree(
         &self,
         page: u64,

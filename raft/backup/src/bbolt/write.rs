@@ -1,5 +1,5 @@
-//! Writing a bbolt file from the first byte to the last. The pages are laid out from the sizes of keys and values alone, so
-//! that the values need not be in memory together.
+//! Writing a bbolt file from the first byte to the last. The pages are laid out from the sizes of
+//! keys and values alone, so that the values need not be in memory together.
 
 use bytes::Bytes;
 

@@ -84,7 +84,8 @@ impl<'a> Backend<'a> {
         Ok(users::import(&self.0, USERS_AT, token_key)?.map(|record| (USERS_AT, record)))
     }
 
-    /// Visits the [users](Self::users), and all stored versions and deletions in order. Returns the counters, without a hash.
+    /// Visits the [users](Self::users), and all stored versions and deletions in order. Returns the
+    /// counters, without a hash.
     pub fn scan(
         &self,
         token_key: Bytes,

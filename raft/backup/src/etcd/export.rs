@@ -11,8 +11,8 @@ use ring::digest::{self, SHA256};
 use super::{FINISHED_COMPACT, SCHEDULED_COMPACT, StoredLease, bucket, revision_key, users};
 use crate::bbolt::write::{Entries, Writer};
 
-/// An iterator over the bytes of an etcd snapshot. Values are those that the API shows: objects as JSON with resourceVersion.
-/// Secrets are in plain text, for etcd could not decrypt them.
+/// An iterator over the bytes of an etcd snapshot. Values are those that the API shows: objects as
+/// JSON with resourceVersion. Secrets are in plain text, for etcd could not decrypt them.
 pub struct Export {
     file: Writer,
     digest: Option<digest::Context>,

@@ -16,10 +16,12 @@ pub fn is_snapshot(first: &[u8]) -> bool {
     is_database(first)
 }
 
-/// Reads an etcd snapshot of `length` bytes: live keys, leases, users and roles. History and members are not imported.
+/// Reads an etcd snapshot of `length` bytes: live keys, leases, users and roles. History and
+/// members are not imported.
 ///
 /// # Errors
-/// When it is truncated or damaged, or has no checksum: a copy of a member's `db` file is no snapshot.
+/// When it is truncated or damaged, or has no checksum: a copy of a member's `db` file is no
+/// snapshot.
 pub fn import(file: &(impl ReadAt + ?Sized), length: u64) -> Result<Contents, Error> {
     scan(file, length, Keep::All, |_| {})
 }
@@ -94,8 +96,8 @@ fn record(value: KeyValue, known: &impl Fn(i64) -> bool) -> VersionRecord {
     }
 }
 
-/// The object in a value of [`Export`](super::Export), without the resourceVersion that readers splice in. Values that a
-/// kube-apiserver wrote have no resourceVersion, and stay opaque.
+/// The object in a value of [`Export`](super::Export), without the resourceVersion that readers
+/// splice in. Values that a kube-apiserver wrote have no resourceVersion, and stay opaque.
 fn object(value: &KeyValue) -> Option<Payload> {
     const METADATA: &[u8] = b"\"metadata\":{";
     if !value.key.starts_with(b"/registry/") || !value.value.starts_with(b"{") {

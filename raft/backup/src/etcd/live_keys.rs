@@ -1,4 +1,5 @@
-//! The live keys of an etcd snapshot. Memory holds one number for each; values are read from the file when they are visited.
+//! The live keys of an etcd snapshot. Memory holds one number for each; values are read from the
+//! file when they are visited.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +32,8 @@ impl<'a, F: ReadAt + ?Sized> LiveKeys<'a, F> {
     /// Checks a snapshot of `length` bytes, and finds its live keys.
     ///
     /// # Errors
-    /// When it is truncated or damaged, or has no checksum: a copy of a member's `db` file is no snapshot.
+    /// When it is truncated or damaged, or has no checksum: a copy of a member's `db` file is no
+    /// snapshot.
     pub fn open(file: &'a F, length: u64) -> Result<Self, Error> {
         if length % SECTOR != DIGEST_BYTES {
             return Err(Error::damaged(

@@ -1,5 +1,6 @@
-//! etcd snapshots, as `etcdctl snapshot save` writes them and `etcdutl snapshot restore` reads them: a bbolt file followed by
-//! its SHA-256. Also the database and the log in the data directory of a stopped etcd.
+//! etcd snapshots, as `etcdctl snapshot save` writes them and `etcdutl snapshot restore` reads
+//! them: a bbolt file followed by its SHA-256. Also the database and the log in the data directory
+//! of a stopped etcd.
 
 mod backend;
 mod export;

@@ -23,7 +23,8 @@ pub(super) struct Buckets {
     pub(super) users: Vec<(Bytes, Bytes)>,
 }
 
-/// The users and roles of a snapshot. When their value cannot be read the export goes on without them.
+/// The users and roles of a snapshot. When their value cannot be read the export goes on without
+/// them.
 pub(super) fn export(snapshot: &Snapshot) -> Buckets {
     let Some(store) =
         snapshot.get(RESERVED_KEY).and_then(|entry| Store::decode(entry.bytes()).ok())
@@ -49,8 +50,8 @@ pub(super) fn export(snapshot: &Snapshot) -> Buckets {
     }
 }
 
-/// The users and roles of an etcd database as a version of the store's value; `None` when there are none. With an
-/// empty `token_key`, the first login generates one.
+/// The users and roles of an etcd database as a version of the store's value; `None` when there are
+/// none. With an empty `token_key`, the first login generates one.
 ///
 /// # Errors
 /// When the database is damaged.

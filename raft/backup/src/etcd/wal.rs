@@ -1,7 +1,9 @@
-//! etcd's write-ahead log (`member/wal`). etcd acknowledges a write before its database has it, so the log's tail counts too.
+//! etcd's write-ahead log (`member/wal`). etcd acknowledges a write before its database has it, so
+//! the log's tail counts too.
 //!
-//! A segment is named `<sequence>-<first index>.wal`. Each record follows its length in 8 bytes, is padded to 8 bytes, and has a
-//! CRC-32C of all data so far. Zeros fill the rest of the last segment. Source: etcd's `server/storage/wal`.
+//! A segment is named `<sequence>-<first index>.wal`. Each record follows its length in 8 bytes, is
+//! padded to 8 bytes, and has a CRC-32C of all data so far. Zeros fill the rest of the last
+//! segment. Source: etcd's `server/storage/wal`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -130,7 +132,8 @@ pub struct Wal {
 }
 
 impl Wal {
-    /// Reads the log of a database that has applied the entries up to `applied`. The caller knows the members at the index `members_at`.
+    /// Reads the log of a database that has applied the entries up to `applied`. The caller knows
+    /// the members at the index `members_at`.
     ///
     /// # Errors
     /// [`WalError`]. etcd repairs a torn last record when it starts.

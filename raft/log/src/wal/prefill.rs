@@ -1,8 +1,10 @@
-//! Zeros ahead of the end of the write-ahead log, so that a small sync overwrites what is on the disk already.
+//! Zeros ahead of the end of the write-ahead log, so that a small sync overwrites what is on the
+//! disk already.
 //!
-//! The sync of a file that grows also writes its inode, or commits the file system's journal. RocksDB writes at an offset of its own and
-//! takes zeros for unused space, so it does not notice them. But the length of the file no longer says where the log ends: a start must
-//! cut off what a crash has torn.
+//! The sync of a file that grows also writes its inode, or commits the file system's journal.
+//! RocksDB writes at an offset of its own and takes zeros for unused space, so it does not notice
+//! them. But the length of the file no longer says where the log ends: a start must cut off what a
+//! crash has torn.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
@@ -58,8 +60,9 @@ fn logs(database: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(files)
 }
 
-/// Cuts the zeros and a torn write off the write-ahead logs of a database that is not open. Other damage stays, for RocksDB to refuse.
-/// Whether a cut took synced writes along, the tail marker tells.
+/// Cuts the zeros and a torn write off the write-ahead logs of a database that is not open. Other
+/// damage stays, for RocksDB to refuse. Whether a cut took synced writes along, the tail marker
+/// tells.
 ///
 /// # Errors
 /// When the disk fails.
@@ -76,7 +79,8 @@ pub(crate) fn cut_torn_ends(database: &Path) -> Result<(), Error> {
     Ok(())
 }
 
-/// The end of the last whole write, if the first record that is not sound has a part that was never written.
+/// The end of the last whole write, if the first record that is not sound has a part that was never
+/// written.
 fn torn_end(file: &[u8]) -> Option<usize> {
     let mut end = 0;
     for (block, start) in file.chunks(BLOCK).zip((0..).step_by(BLOCK)) {
@@ -118,7 +122,8 @@ mod tests {
         files.chain([folder.join("tail")]).map(read).collect()
     }
 
-    /// The last index after a crash during the sync of record 4, of so many bytes. `tear` gets the write-ahead log after and before it.
+    /// The last index after a crash during the sync of record 4, of so many bytes. `tear` gets the
+    /// write-ahead log after and before it.
     fn last_index_after(bytes: usize, tear: impl Fn(&mut [u8], &[u8])) -> Result<u64, Error> {
         let (folder, crashed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let (log, _) = Log::open(folder.path()).unwrap();

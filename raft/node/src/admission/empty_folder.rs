@@ -1,6 +1,8 @@
-//! An empty data directory while its member waits for an id. It may be the mount point of a disk that is still to come.
+//! An empty data directory while its member waits for an id. It may be the mount point of a disk
+//! that is still to come.
 //!
-//! No database is open meanwhile: RocksDB writes and deletes by path, and would do so among the files of that disk.
+//! No database is open meanwhile: RocksDB writes and deletes by path, and would do so among the
+//! files of that disk.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! Conversion of the configuration, the membership and peers' answers into the facts of `raft/admission`.
+//! Conversion of the configuration, the membership and peers' answers into the facts of
+//! `raft/admission`.
 
 use api_proto::peer as pb;
 use raft_admission::{Ballot, Birth, MemberId, Reply, Settings, Testimony};

@@ -1,4 +1,5 @@
-//! The gate between admission and the rest of a member: what it may do goes out, and who has called comes in.
+//! The gate between admission and the rest of a member: what it may do goes out, and who has called
+//! comes in.
 
 use std::collections::BTreeSet;
 
@@ -41,8 +42,8 @@ impl Gate {
         ))
     }
 
-    /// Lets the request of a leader or a candidate pass. If the only voter gets one, its disk went back in time, and following
-    /// would overwrite what it has committed since.
+    /// Lets the request of a leader or a candidate pass. If the only voter gets one, its disk went
+    /// back in time, and following would overwrite what it has committed since.
     pub(crate) fn check_follower(&self, now: &RaftMetrics) -> Result<(), Status> {
         self.check()?;
         if [&now.membership_config, &now.committed_membership_config]

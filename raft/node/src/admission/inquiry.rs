@@ -1,4 +1,5 @@
-//! The inquiry: asks the peers that admission wants to hear, runs its timer, and logs its decisions.
+//! The inquiry: asks the peers that admission wants to hear, runs its timer, and logs its
+//! decisions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,10 +27,12 @@ pub(super) const ASK_EVERY: Duration = Duration::from_millis(50);
 /// The same for an admitted member. It asks during every election, and must not slow that down.
 const ADMITTED_ASK_EVERY: Duration = Duration::from_millis(300);
 
-/// The timer counts in steps of this length, so that a stopped or busy process loses only one. It cannot hear replies meanwhile.
+/// The timer counts in steps of this length, so that a stopped or busy process loses only one. It
+/// cannot hear replies meanwhile.
 const TIMER_STEP: Duration = Duration::from_millis(100);
 
-/// A working cluster adds a member within this time, and the advice for one that does not is drastic.
+/// A working cluster adds a member within this time, and the advice for one that does not is
+/// drastic.
 const JOIN_GRACE: Duration = Duration::from_secs(10);
 
 /// An address, and its reply or why there is none.

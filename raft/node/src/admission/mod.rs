@@ -1,5 +1,5 @@
-//! The I/O of admission. `raft/admission` decides whether this member may found, join, vote and acknowledge; these modules bring it
-//! the facts, and carry out its decisions.
+//! The I/O of admission. `raft/admission` decides whether this member may found, join, vote and
+//! acknowledge; these modules bring it the facts, and carry out its decisions.
 
 mod empty_folder;
 pub(crate) mod facts;

@@ -1,4 +1,5 @@
-//! Admission while Raft runs: opens the gate, and keeps watching for a removal or a disk that went back in time.
+//! Admission while Raft runs: opens the gate, and keeps watching for a removal or a disk that went
+//! back in time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -81,7 +82,8 @@ async fn read_log(context: &Context) -> Option<Log<String>> {
     })
 }
 
-/// Stores a higher vote, as Raft does for any higher term that it sees. No candidate learns of it, so it elects nobody.
+/// Stores a higher vote, as Raft does for any higher term that it sees. No candidate learns of it,
+/// so it elects nobody.
 async fn raise_vote(context: &Context, to: Ballot) -> Option<()> {
     let (own, last) =
         read_state(&context.raft, |state| (*state.vote_ref(), state.log_ids.last().copied()))

@@ -1,4 +1,5 @@
-//! Admission before Raft runs: ends with a data directory that has an id, by founding, joining or resuming.
+//! Admission before Raft runs: ends with a data directory that has an id, by founding, joining or
+//! resuming.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,13 +24,16 @@ use crate::peer::headers::PROTOCOL_VERSION;
 use crate::repair::rebuild::{FencedFolder, OpenError};
 use crate::types::{Address, MemberAddress, StoredMembership, ballot};
 
-/// How long a start waits for its witnesses. A loss that they report by then is repaired without a restart of the process.
+/// How long a start waits for its witnesses. A loss that they report by then is repaired without a
+/// restart of the process.
 const FIRST_REPLIES: Duration = Duration::from_millis(250);
 
-/// How long joining may take: several reads and commits, each up to two seconds with distant members and slow disks.
+/// How long joining may take: several reads and commits, each up to two seconds with distant
+/// members and slow disks.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The longest pause between requests for an id. A clone is refused for as long as its original runs, and each refusal is logged.
+/// The longest pause between requests for an id. A clone is refused for as long as its original
+/// runs, and each refusal is logged.
 const JOIN_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// A member that has an id.
@@ -120,7 +124,8 @@ impl Directory {
     }
 }
 
-/// Carries out the decisions of admission until this member has an id. `connect` makes the connections of a member id.
+/// Carries out the decisions of admission until this member has an id. `connect` makes the
+/// connections of a member id.
 pub(crate) async fn identify(
     config: &Arc<NodeConfig>,
     shared: &SharedParts,

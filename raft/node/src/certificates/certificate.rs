@@ -10,10 +10,12 @@ use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate};
 /// The organization in the certificate of every master, and of nobody else.
 pub const MASTERS_GROUP: &str = "trireme:masters";
 
-/// The organization in the certificate of every read replica. Replicas use the peer port as masters do, and never vote.
+/// The organization in the certificate of every read replica. Replicas use the peer port as masters
+/// do, and never vote.
 pub const REPLICAS_GROUP: &str = "trireme:replicas";
 
-/// The DNS name in the certificate of every master, by which they verify each other whatever their address.
+/// The DNS name in the certificate of every master, by which they verify each other whatever their
+/// address.
 pub const PEER_NAME: &str = "trireme-peer";
 
 /// The beginning of serial numbers that hold the time of issue.
@@ -23,7 +25,8 @@ const DATED: &[u8] = b"TRM1";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Certificate {
-    /// The common name. Of several it is the last, as for Kubernetes and etcd: `CN=Users, CN=alice` is alice.
+    /// The common name. Of several it is the last, as for Kubernetes and etcd: `CN=Users, CN=alice`
+    /// is alice.
     pub user: String,
     /// The organizations.
     pub groups: Vec<String>,
@@ -31,7 +34,8 @@ pub struct Certificate {
     pub serial: String,
     /// SHA-256 of the public key.
     pub key_hash: [u8; 32],
-    /// When it was issued, microseconds since 1970. Where the serial number does not say, the beginning of its validity.
+    /// When it was issued, microseconds since 1970. Where the serial number does not say, the
+    /// beginning of its validity.
     pub issued_us: i64,
     /// The last second of its validity, since 1970.
     pub not_after_s: i64,
@@ -63,13 +67,15 @@ impl Certificate {
         })
     }
 
-    /// The serial number of a certificate that is issued now. It holds the time, because validity begins earlier (clocks
-    /// differ), and the revocation of a user must tell certificates of before from those of after.
+    /// The serial number of a certificate that is issued now. It holds the time, because validity
+    /// begins earlier (clocks differ), and the revocation of a user must tell certificates of
+    /// before from those of after.
     pub fn new_serial() -> Vec<u8> {
         [DATED, &now_us().to_be_bytes(), &rand::random::<[u8; 8]>()].concat()
     }
 
-    /// A serial number as `openssl x509` prints it, in the form of [`Certificate::serial`]; `None` when it is none.
+    /// A serial number as `openssl x509` prints it, in the form of [`Certificate::serial`]; `None`
+    /// when it is none.
     pub fn normalize_serial(text: &str) -> Option<String> {
         let digits = text.strip_prefix("0x").unwrap_or(text).replace(':', "").to_ascii_lowercase();
         let is_number = !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
@@ -97,7 +103,8 @@ impl Certificate {
     }
 }
 
-/// The text of a part of a name, in the string types that Go reads. Windows' CAs write names beyond ASCII as `BMPString`.
+/// The text of a part of a name, in the string types that Go reads. Windows' CAs write names beyond
+/// ASCII as `BMPString`.
 fn attribute_text(attribute: &AttributeTypeAndValue<'_>) -> Option<String> {
     let bytes = attribute.as_slice();
     match attribute.attr_value().tag() {

@@ -1,8 +1,8 @@
 //! A stream that fails once its peer's certificate is revoked or has expired.
 //!
-//! TLS checks a certificate at the handshake alone. The stream is the one thing that requests, watches, upgraded
-//! connections and tunnels all share, so it is what ends them. A task for each connection sleeps until revocations
-//! change; a read or a write costs one atomic load.
+//! TLS checks a certificate at the handshake alone. The stream is the one thing that requests,
+//! watches, upgraded connections and tunnels all share, so it is what ends them. A task for each
+//! connection sleeps until revocations change; a read or a write costs one atomic load.
 
 use std::io;
 use std::pin::{Pin, pin};
@@ -18,11 +18,12 @@ use tokio::task::AbortHandle;
 
 use super::certificate::now_us;
 
-/// Between the refusal of new requests and the end of the stream: an administrator who revokes their own certificate
-/// gets the answer.
+/// Between the refusal of new requests and the end of the stream: an administrator who revokes
+/// their own certificate gets the answer.
 const GRACE: Duration = Duration::from_millis(200);
 
-/// The longest sleep towards an expiry. Timers do not follow a wall clock that is set, or a machine that is suspended.
+/// The longest sleep towards an expiry. Timers do not follow a wall clock that is set, or a machine
+/// that is suspended.
 const SLEEP_MAX: Duration = Duration::from_secs(3600);
 
 /// Whether the certificate of a connection is good. Clones share it.
@@ -57,10 +58,11 @@ impl<S> Guarded<S> {
         Self { stream, guard: None }
     }
 
-    /// Guards a stream. `is_revoked` is the present state of the certificate, and `changes` gives later ones.
+    /// Guards a stream. `is_revoked` is the present state of the certificate, and `changes` gives
+    /// later ones.
     ///
-    /// A stream whose certificate is revoked from the beginning stays open, so that its peer can be told why it is
-    /// refused.
+    /// A stream whose certificate is revoked from the beginning stays open, so that its peer can be
+    /// told why it is refused.
     pub fn new(
         stream: S,
         not_after_s: i64,

@@ -1,4 +1,5 @@
-//! The revocations that are in force on this member, and which certificate may speak as which member id.
+//! The revocations that are in force on this member, and which certificate may speak as which
+//! member id.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +22,8 @@ struct Known {
     newest: BTreeMap<String, u64>,
     /// The names of the members in this member's log.
     names: BTreeMap<u64, String>,
-    /// The serial numbers of removed names' certificates whose holders say that they have joined again.
+    /// The serial numbers of removed names' certificates whose holders say that they have joined
+    /// again.
     returned: BTreeSet<String>,
     /// Whether this member leads or keeps up with a leader, and so knows all members.
     is_current: bool,
@@ -104,14 +106,16 @@ impl Revocations {
         }
     }
 
-    /// Takes in ids and names of members, also those that another member reports. A member that was away while a removed
-    /// master joined again must not refuse it: that master may be the leader that it has to catch up with.
+    /// Takes in ids and names of members, also those that another member reports. A member that was
+    /// away while a removed master joined again must not refuse it: that master may be the leader
+    /// that it has to catch up with.
     pub(crate) fn learn<'a>(&self, members: impl Iterator<Item = (u64, &'a str)>) {
         self.0.send_if_modified(|known| known.learn(members));
     }
 
-    /// Takes a master's word that its removed name has joined again under this id, until this member has a leader. Without one it
-    /// cannot know, and the two may be the only majority. A removed master that runs again has its old id or none.
+    /// Takes a master's word that its removed name has joined again under this id, until this
+    /// member has a leader. Without one it cannot know, and the two may be the only majority. A
+    /// removed master that runs again has its old id or none.
     pub(crate) fn hear_return(&self, certificate: &Certificate, id: u64) {
         self.0.send_if_modified(|known| {
             let is_new_id = !known.metadata.is_retired(id) && !known.names.contains_key(&id);
@@ -141,8 +145,9 @@ impl Revocations {
         });
     }
 
-    /// Whether the holder of a certificate with this name may be the member with this id. A member that is behind takes
-    /// its word for an unknown id: Raft requires that it follows a leader that it has not heard of.
+    /// Whether the holder of a certificate with this name may be the member with this id. A member
+    /// that is behind takes its word for an unknown id: Raft requires that it follows a leader that
+    /// it has not heard of.
     pub(crate) fn may_be(&self, name: &str, id: u64) -> bool {
         let known = self.0.borrow();
         known.names.get(&id).map_or(!known.is_current, |own| own == name)

@@ -1,7 +1,9 @@
-//! Fast failover: an election without waiting for the election timeout, when the leader's process is known to be dead.
+//! Fast failover: an election without waiting for the election timeout, when the leader's process
+//! is known to be dead.
 //!
-//! When the connection to the leader broke and its machine refuses new ones, no process listens there. Silence is no proof: then
-//! the timer decides. A pre-vote still comes first, so that a quorum must agree.
+//! When the connection to the leader broke and its machine refuses new ones, no process listens
+//! there. Silence is no proof: then the timer decides. A pre-vote still comes first, so that a
+//! quorum must agree.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,11 +14,13 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::election::voter::{Event, Voter};
 
-/// How long, and how often, the leader is probed. Its listening socket may close a moment after its connections.
+/// How long, and how often, the leader is probed. Its listening socket may close a moment after its
+/// connections.
 const PROBE_FOR: Duration = Duration::from_millis(100);
 const PROBE_EVERY: Duration = Duration::from_millis(5);
 
-/// Runs for as long as the member does. `broken_streams` names peers whose append stream to this member broke.
+/// Runs for as long as the member does. `broken_streams` names peers whose append stream to this
+/// member broke.
 pub(super) async fn run(
     context: Context,
     voter: Arc<Voter>,

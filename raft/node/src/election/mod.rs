@@ -1,6 +1,7 @@
 //! Elections: when a member stands, whom it votes for, and when a leader gives way.
 //!
-//! openraft's timeouts are fixed when it starts. These must follow the network and the disks, so the election timer runs here.
+//! openraft's timeouts are fixed when it starts. These must follow the network and the disks, so
+//! the election timer runs here.
 
 use std::sync::Arc;
 
@@ -18,7 +19,8 @@ mod timer;
 pub(crate) mod voter;
 mod watchdog;
 
-/// Starts the election timer, fast failover, the watchdog, and the log messages about a lost quorum.
+/// Starts the election timer, fast failover, the watchdog, and the log messages about a lost
+/// quorum.
 ///
 /// `broken_streams` names peers whose append stream to this member broke.
 pub(crate) fn start(

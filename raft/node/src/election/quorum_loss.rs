@@ -1,5 +1,5 @@
-//! Log messages while there is no leader: which voters this member cannot reach, at which addresses it tried, and the
-//! errors.
+//! Log messages while there is no leader: which voters this member cannot reach, at which addresses
+//! it tried, and the errors.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -13,8 +13,8 @@ use crate::leader::LeaderContact;
 use crate::peer::address_book::UnreachedMember;
 use crate::peer::connections::Peers;
 
-/// Where an election is possible it is over within this time, and members that are started together have found each
-/// other.
+/// Where an election is possible it is over within this time, and members that are started together
+/// have found each other.
 const GRACE: Duration = Duration::from_secs(1);
 
 /// Interval of checks while there is no leader.

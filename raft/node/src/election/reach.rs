@@ -1,8 +1,9 @@
 //! Reach: how many voters each voter would serve as the leader.
 //!
-//! A leader connects to its followers for entries, and they connect to it for proposals and reads. Heartbeats test only the first
-//! direction, so followers report the members that they cannot connect to. Leadership moves only to a greater reach, and therefore
-//! comes to rest while the network stays as it is.
+//! A leader connects to its followers for entries, and they connect to it for proposals and reads.
+//! Heartbeats test only the first direction, so followers report the members that they cannot
+//! connect to. Leadership moves only to a greater reach, and therefore comes to rest while the
+//! network stays as it is.
 
 use std::collections::BTreeMap;
 

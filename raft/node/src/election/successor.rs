@@ -43,11 +43,12 @@ pub(crate) async fn is_last_voter_running(now: &RaftMetrics, peers: &Peers) -> b
     true
 }
 
-/// Asks a voter beyond a bad link to stand for election with the log that it has: the best of those that are not `near`.
-/// Returns it, unless none answers in time or has all that is committed.
+/// Asks a voter beyond a bad link to stand for election with the log that it has: the best of those
+/// that are not `near`. Returns it, unless none answers in time or has all that is committed.
 ///
-/// openraft's transfer would wait until the last entries have crossed that link. They are not committed, and are proposed
-/// again. The request follows an answer of the voter at once, so it finds the link working.
+/// openraft's transfer would wait until the last entries have crossed that link. They are not
+/// committed, and are proposed again. The request follows an answer of the voter at once, so it
+/// finds the link working.
 pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>) -> Option<u64> {
     let metrics = raft.metrics();
     let begun = Instant::now();
@@ -80,8 +81,8 @@ pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>
     Some(to)
 }
 
-/// How often a member may give way within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader would do
-/// better.
+/// How often a member may give way within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader
+/// would do better.
 const ATTEMPTS: usize = 3;
 const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 

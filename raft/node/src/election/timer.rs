@@ -1,6 +1,8 @@
-//! The election timer: a member stands when its leader has been silent, or a round of votes has taken too long.
+//! The election timer: a member stands when its leader has been silent, or a round of votes has
+//! taken too long.
 //!
-//! Only time in which this process ran counts. One that was stopped or starved finds the clock far ahead and its messages unread.
+//! Only time in which this process ran counts. One that was stopped or starved finds the clock far
+//! ahead and its messages unread.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +17,8 @@ use crate::election::voter::{Event, Voter};
 use crate::timeouts::Timeouts;
 use crate::types::LeaderId;
 
-/// Members stand this far apart, the highest id first, because it would win a tie. It is about a round of votes on a LAN.
+/// Members stand this far apart, the highest id first, because it would win a tie. It is about a
+/// round of votes on a LAN.
 const STEP: Duration = Duration::from_millis(12);
 
 /// Timers fire this late on an idle machine.
@@ -93,7 +96,8 @@ impl<'a> ElectionTimer<'a> {
         }
     }
 
-    /// Sets the time of the next pre-vote. They change nothing, and late answers count, so they may follow each other closely.
+    /// Sets the time of the next pre-vote. They change nothing, and late answers count, so they may
+    /// follow each other closely.
     fn retry(&mut self) {
         self.attempts = self.attempts.saturating_add(1);
         let pause = (STEP * 2 * self.attempts).min(self.timeouts.timing.heartbeat);
@@ -110,14 +114,16 @@ pub(super) async fn run(
     let timeouts = &*context.peers.timeouts;
     let mut server = context.raft.server_metrics();
     let mut timer = ElectionTimer::new(timeouts, server.borrow_watched().vote.leader_id);
-    // The wait for witnesses counts as the leader's silence. One that has a quorum refuses the pre-vote.
+    // The wait for witnesses counts as the leader's silence. One that has a quorum refuses the
+    // pre-vote.
     context.gate.opened().await;
 
     let mut event = None;
     loop {
         let now = server.borrow_watched().clone();
         let voters = || now.membership_config.voter_ids();
-        // openraft's timer elects the only voter at once, and a leader again whose transfer nobody has taken up.
+        // openraft's timer elects the only voter at once, and a leader again whose transfer nobody
+        // has taken up.
         let is_off = now.state == ServerState::Leader || voters().eq([now.id]);
         if context.raft.runtime_config().is_elect_enabled() != is_off {
             context.raft.runtime_config().elect(is_off);

@@ -1,7 +1,8 @@
 //! This member's part in elections: its answers to pre-votes and votes, and its own candidacy.
 //!
-//! A working leader is protected by the pre-vote alone. A candidate that has passed it has raised its term, and so deposes the
-//! leader in any case. openraft's own lease has a fixed length, and is overridden here; no read depends on it.
+//! A working leader is protected by the pre-vote alone. A candidate that has passed it has raised
+//! its term, and so deposes the leader in any case. openraft's own lease has a fixed length, and is
+//! overridden here; no read depends on it.
 
 use std::sync::atomic::Ordering;
 
@@ -21,7 +22,8 @@ const NOBODY: u64 = 0;
 pub(crate) enum Event {
     /// The process of this leader is gone.
     LeaderDied(u64),
-    /// Another member is about to stand: it has this member's pre-vote, or the leader has chosen it.
+    /// Another member is about to stand: it has this member's pre-vote, or the leader has chosen
+    /// it.
     OtherStands,
     /// A member has lost the leader, and its log is too short for this member's vote.
     ShorterLogStands,
@@ -30,8 +32,9 @@ pub(crate) enum Event {
 /// Votes and stands for this member.
 pub(crate) struct Voter {
     context: Context,
-    /// Held while a vote is with the Raft core, and while this member decides to stand. openraft stands in the term after its
-    /// current vote, so right after granting one it would unseat the winner.
+    /// Held while a vote is with the Raft core, and while this member decides to stand. openraft
+    /// stands in the term after its current vote, so right after granting one it would unseat the
+    /// winner.
     voting: Mutex<()>,
     events: mpsc::UnboundedSender<Event>,
 }
@@ -71,7 +74,8 @@ impl Voter {
         self.context.raft.vote(request).await.map_err(raft_stopped)
     }
 
-    /// Begins a pre-vote, unless this member has voted or heard a leader since its timer was set for `expired`. Returns its vote.
+    /// Begins a pre-vote, unless this member has voted or heard a leader since its timer was set
+    /// for `expired`. Returns its vote.
     pub(super) async fn stand(&self, expired: LeaderId) -> Option<LeaderId> {
         let _voting = self.voting.lock().await;
         let vote = self.current_vote().await?;

@@ -1,8 +1,9 @@
 //! The leader's watchdog: it gives way when another member would serve clients better.
 //!
-//! Heartbeats alone keep followers from electing another leader. So a leader must notice by itself that it has no quorum, that its
-//! disk is stuck, that its entries reach nobody, that its links keep failing, or that followers cannot connect to it.
-//! Slowness that all members share is no reason.
+//! Heartbeats alone keep followers from electing another leader. So a leader must notice by itself
+//! that it has no quorum, that its disk is stuck, that its entries reach nobody, that its links
+//! keep failing, or that followers cannot connect to it. Slowness that all members share is no
+//! reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -23,10 +24,12 @@ use crate::metrics::increment;
 use crate::peer::followers::{Follower, GAP_MEMORY};
 use crate::types::{LogId, RaftMetrics, TypeConfig};
 
-/// A preferred member leads after it has kept up for this long, so that one that keeps crashing does not.
+/// A preferred member leads after it has kept up for this long, so that one that keeps crashing
+/// does not.
 const PREFERRED_AFTER: Duration = Duration::from_secs(5);
 
-/// A full link drops packets, and TCP then backs off. Entries may stand still this many times as long as on an empty one.
+/// A full link drops packets, and TCP then backs off. Entries may stand still this many times as
+/// long as on an empty one.
 const BULK_PATIENCE: u32 = 8;
 
 /// The other voters.
@@ -46,7 +49,8 @@ struct Watchdog {
     /// The commit index, and the bytes that the voters behind it have received.
     replication: StallTimer<(Option<LogId>, u64)>,
     preferred: StallTimer<Option<u64>>,
-    /// For how long some voter has been unable to connect to this leader, and some voter would have served more.
+    /// For how long some voter has been unable to connect to this leader, and some voter would have
+    /// served more.
     lockout: StallTimer<()>,
     outreached: StallTimer<()>,
     /// Until when the leader pauses for an election, unless the commit index moves.
@@ -70,7 +74,8 @@ pub(super) async fn run(context: Context) {
         })
         .await
     {
-        // Late messages of the last leader would otherwise count as a long silence, and lengthen the next election.
+        // Late messages of the last leader would otherwise count as a long silence, and lengthen
+        // the next election.
         context.leader_contact.record(elected.vote.leader_id);
         let mut watchdog = Watchdog::default();
         let mut last_index = None;
@@ -178,8 +183,9 @@ impl Watchdog {
         });
     }
 
-    /// Returns whether a quorum answers. A leader without one falls silent, because it would keep the members that it reaches from
-    /// voting. It calls again after each pause: its log may be the only one that can win.
+    /// Returns whether a quorum answers. A leader without one falls silent, because it would keep
+    /// the members that it reaches from voting. It calls again after each pause: its log may be the
+    /// only one that can win.
     fn check_quorum(&mut self, context: &Context, now: &RaftMetrics, voters: &Voters) -> bool {
         let timeouts = &context.peers.timeouts;
         let silent =
@@ -192,7 +198,8 @@ impl Watchdog {
             increment(&context.metrics.lease_lapses);
             tracing::warn!(term = now.current_term, "no quorum has answered within the lease");
         }
-        // While the others have no quorum without this member, one lost packet is a lapse, and no successor would do better.
+        // While the others have no quorum without this member, one lost packet is a lapse, and no
+        // successor would do better.
         let alive = voters.values().filter(|voter| voter.has_answered_within(GAP_MEMORY)).count();
         if alive * 2 <= voters.len() + 1 {
             self.lapses = [None; 2];
@@ -200,7 +207,8 @@ impl Watchdog {
             self.lapses = [Some(Instant::now()), self.lapses[usize::from(self.has_lapsed)]];
         }
         self.has_lapsed = has_lapsed;
-        // Followers of a new leader may have to save their vote and truncate their logs before they answer.
+        // Followers of a new leader may have to save their vote and truncate their logs before they
+        // answer.
         let patience =
             timeouts.election() + if is_new(now) { timeouts.round(0) } else { Duration::ZERO };
         let pause = election_pause(context);
@@ -288,7 +296,8 @@ impl Watchdog {
                 * times
     }
 
-    /// The best successor, if voters cannot connect to this leader, for longer than it takes to replace a connection.
+    /// The best successor, if voters cannot connect to this leader, for longer than it takes to
+    /// replace a connection.
     fn more_reachable(
         &mut self,
         context: &Context,
@@ -315,7 +324,8 @@ impl Watchdog {
             .max_by_key(|id| (reach.of(*id), matched(now, *id)))
     }
 
-    /// The voter with the highest priority above this member's, once it has kept up for [`PREFERRED_AFTER`].
+    /// The voter with the highest priority above this member's, once it has kept up for
+    /// [`PREFERRED_AFTER`].
     fn preferred(
         &mut self,
         context: &Context,
@@ -383,8 +393,9 @@ fn election_pause(context: &Context) -> Duration {
     context.peers.timeouts.election() * 2
 }
 
-/// The voters without gaps, when a majority has had gaps and one of them two. Each gap may be too short for an election, but a
-/// request to a follower needs several connections, and TCP may repeat its packets into the next gap.
+/// The voters without gaps, when a majority has had gaps and one of them two. Each gap may be too
+/// short for an election, but a request to a follower needs several connections, and TCP may repeat
+/// its packets into the next gap.
 fn near_side(voters: &Voters) -> Option<BTreeSet<u64>> {
     let near: BTreeSet<u64> =
         voters.iter().filter(|(_, voter)| voter.gaps() == 0).map(|(id, _)| *id).collect();

@@ -1,4 +1,5 @@
-//! Faults for tests: links between members that can be cut, disks that hang or are full, states that diverge.
+//! Faults for tests: links between members that can be cut, disks that hang or are full, states
+//! that diverge.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -8,8 +9,8 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 use raft_state::Command;
 
-/// The faults of a test, shared by all its members. A cut link is silent both ways, as with a cable pulled: nothing is
-/// refused, and nothing arrives. There are none in production.
+/// The faults of a test, shared by all its members. A cut link is silent both ways, as with a cable
+/// pulled: nothing is refused, and nothing arrives. There are none in production.
 #[derive(Debug, Default)]
 pub struct Faults {
     active: Mutex<ActiveFaults>,
@@ -43,12 +44,14 @@ impl Faults {
         active.cut.insert((b, a));
     }
 
-    /// Fails the connections that one member opens to another, as a firewall does. Those in the other direction work.
+    /// Fails the connections that one member opens to another, as a firewall does. Those in the
+    /// other direction work.
     pub fn block(&self, from: u64, to: u64) {
         self.active.lock().blocked.insert((from, to));
     }
 
-    /// Holds up the log entries that a leader sends to others, and nothing else: its heartbeats arrive.
+    /// Holds up the log entries that a leader sends to others, and nothing else: its heartbeats
+    /// arrive.
     pub fn hold_entries(&self, leader: u64, others: impl IntoIterator<Item = u64>) {
         self.active.lock().held_entries.extend(others.into_iter().map(|other| (leader, other)));
     }
@@ -76,7 +79,8 @@ impl Faults {
         self.active.lock().free.get(&member).copied()
     }
 
-    /// Makes a member's state diverge: it leaves out the commands of the next entry that has one such command.
+    /// Makes a member's state diverge: it leaves out the commands of the next entry that has one
+    /// such command.
     pub fn skip_commands(&self, member: u64, like: fn(&Command) -> bool) {
         self.active.lock().skipped.insert(member, like);
     }

@@ -7,24 +7,25 @@ use bytes::Bytes;
 /// Called when a write is durable, or with an error when it never will be.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// Encodes the records of an append, with their indexes. The writer calls it, for encoding takes a while.
+/// Encodes the records of an append, with their indexes. The writer calls it, for encoding takes a
+/// while.
 pub type Records = Box<dyn FnOnce() -> Vec<(u64, Bytes)> + Send>;
 
-/// A log and a vote on a disk. Writes are done in the order of the calls, and no write blocks its caller. Indexes begin
-/// at 1.
+/// A log and a vote on a disk. Writes are done in the order of the calls, and no write blocks its
+/// caller. Indexes begin at 1.
 ///
 /// `log/writer_thread.rs` implements it over `raft/log`, and the simulator over a disk of its own.
 pub trait LogWriter: Send + Sync {
     /// Sets a callback that gets the duration of every sync.
     fn on_sync(&self, callback: raft_log::OnSync);
-    /// Reads records from `from` (included) to `to` (excluded): fewer when they exceed `bytes_max`, but at least one.
-    /// May block.
+    /// Reads records from `from` (included) to `to` (excluded): fewer when they exceed `bytes_max`,
+    /// but at least one. May block.
     ///
     /// # Errors
     /// When a record is damaged or missing.
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>>;
-    /// Checks records from `from` on, about `bytes_max` of them: returns the bytes read, and the index to go on at. May
-    /// block.
+    /// Checks records from `from` on, about `bytes_max` of them: returns the bytes read, and the
+    /// index to go on at. May block.
     ///
     /// # Errors
     /// When a record is damaged.
@@ -33,8 +34,8 @@ pub trait LogWriter: Send + Sync {
     fn append(&self, records: Records, done: Done);
     /// Saves the vote.
     fn save_vote(&self, vote: Vec<u8>, done: Done);
-    /// Saves how far the log is committed. This is a hint for the next start, and nobody waits for it. It never reaches
-    /// the disk before what was appended or truncated before this call.
+    /// Saves how far the log is committed. This is a hint for the next start, and nobody waits for
+    /// it. It never reaches the disk before what was appended or truncated before this call.
     fn save_committed(&self, committed: Vec<u8>);
     /// Truncates the log after an index.
     fn truncate_after(&self, index: u64, done: Done);

@@ -1,7 +1,7 @@
 //! The environment of a member: disk, network, clock and randomness, which the simulator replaces.
 //!
-//! In production a member uses `raft/log` and connections with TLS. In the simulator it uses an [`Environment`] and
-//! seeded randomness, and everything above is the code that ships.
+//! In production a member uses `raft/log` and connections with TLS. In the simulator it uses an
+//! [`Environment`] and seeded randomness, and everything above is the code that ships.
 
 use std::io;
 use std::sync::Arc;
@@ -37,15 +37,17 @@ pub type PeerHandler = Arc<dyn Fn(PeerRequest) -> BoxFuture<'static, PeerRespons
 
 /// A simulated disk and network for one member.
 pub trait Environment: Send + Sync {
-    /// Opens log and state. The data folder on the real disk holds only small files beside them, and the empty
-    /// directories `log` and `state`. Removing or renaming one of those discards what it stands for.
+    /// Opens log and state. The data folder on the real disk holds only small files beside them,
+    /// and the empty directories `log` and `state`. Removing or renaming one of those discards what
+    /// it stands for.
     ///
     /// # Errors
     /// When they cannot be decoded.
     fn open(&self, keyring: Arc<dyn Keyring>) -> io::Result<OpenedStorage>;
     /// Opens the peer port, until this process ends.
     fn listen(&self, handler: PeerHandler);
-    /// Sends a request to the member that listens at an address. Requests of one lane share a connection.
+    /// Sends a request to the member that listens at an address. Requests of one lane share a
+    /// connection.
     fn call(
         &self,
         address: &str,
@@ -78,7 +80,8 @@ pub struct AppliedEntry<'a> {
     pub index: u64,
     /// Term and id of the leader that wrote the entry.
     pub leader: (u64, u64),
-    /// The entry's commands and their results; `None` when the state came from a snapshot, or was loaded at the start.
+    /// The entry's commands and their results; `None` when the state came from a snapshot, or was
+    /// loaded at the start.
     pub entry: Option<(&'a [SequencedCommand], &'a raft_state::ApplyResult)>,
     /// The state after it.
     pub after: &'a Snapshot,
@@ -89,7 +92,8 @@ pub struct AppliedEntry<'a> {
 pub struct Hooks {
     /// Links that can be cut, and disks that can fail.
     pub faults: Option<Arc<Faults>>,
-    /// A simulated disk and network. The member then runs on the runtime that starts it, and starts no threads.
+    /// A simulated disk and network. The member then runs on the runtime that starts it, and starts
+    /// no threads.
     pub environment: Option<Arc<dyn Environment>>,
     /// Called instead of ending the process.
     pub exit: Exit,

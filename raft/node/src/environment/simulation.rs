@@ -1,6 +1,6 @@
-//! Determinism under simulation: random numbers come from a seed, and no work runs on other threads, so that the same
-//! seed gives the same run. On threads that are not simulated the functions here use the system's randomness and real
-//! threads.
+//! Determinism under simulation: random numbers come from a seed, and no work runs on other
+//! threads, so that the same seed gives the same run. On threads that are not simulated the
+//! functions here use the system's randomness and real threads.
 
 use std::cell::Cell;
 use std::convert::Infallible;
@@ -16,7 +16,8 @@ thread_local! {
     static BLOCKING_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Simulates the members that run on this thread, with random numbers from this seed; `None` ends it.
+/// Simulates the members that run on this thread, with random numbers from this seed; `None` ends
+/// it.
 pub fn simulate(seed: Option<u64>) {
     SEED.set(seed);
 }
@@ -86,7 +87,8 @@ pub(crate) async fn run_blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
-/// As [`run_blocking`], without waiting for the work. A runtime that stops may drop it; without a runtime it runs here.
+/// As [`run_blocking`], without waiting for the work. A runtime that stops may drop it; without a
+/// runtime it runs here.
 pub(crate) fn spawn_blocking(work: impl FnOnce() + Send + 'static) {
     match tokio::runtime::Handle::try_current() {
         Ok(runtime) if !is_simulated() => drop(runtime.spawn_blocking(work)),

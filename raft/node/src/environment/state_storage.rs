@@ -1,4 +1,5 @@
-//! The files of the state, as a member uses them: `raft/log` in production, or those of the simulator.
+//! The files of the state, as a member uses them: `raft/log` in production, or those of the
+//! simulator.
 
 use std::path::Path;
 use std::sync::{Arc, Weak};
@@ -8,7 +9,8 @@ use raft_state::history::History;
 use raft_state::object_history::HistoryTable;
 use raft_state::{Keyring, Revision, State, StateDelta, WatchCache};
 
-/// The state on a disk. All methods except [`History::page`] may block. [`StateStore`] documents them.
+/// The state on a disk. All methods except [`History::page`] may block. [`StateStore`] documents
+/// them.
 #[allow(missing_docs, reason = "as in StateStore")]
 pub trait StateStorage: History + HistoryTable {
     fn on_unreadable(&self, callback: OnUnreadable);

@@ -1,4 +1,5 @@
-//! The voters that a simulated disk records. The simulator needs them to tell which members are a majority, also while none runs.
+//! The voters that a simulated disk records. The simulator needs them to tell which members are a
+//! majority, also while none runs.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,4 +1,5 @@
-//! Work on all leases at once. With a million leases it takes seconds, for which Raft's thread must not stop.
+//! Work on all leases at once. With a million leases it takes seconds, for which Raft's thread must
+//! not stop.
 
 use crate::environment::simulation::{run_blocking, spawn_blocking};
 

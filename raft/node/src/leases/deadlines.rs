@@ -12,8 +12,8 @@ pub(super) const GRACE: Duration = Duration::from_secs(2);
 
 /// The deadlines of all leases during one lease epoch.
 ///
-/// A renewal only moves the deadline of a lease. Its earlier entry in the schedule is corrected when it is due. So a
-/// renewal costs one look-up, however many leases there are.
+/// A renewal only moves the deadline of a lease. Its earlier entry in the schedule is corrected
+/// when it is due. So a renewal costs one look-up, however many leases there are.
 #[derive(Debug, Default)]
 pub(crate) struct Deadlines {
     leases: BTreeMap<i64, TimedLease>,
@@ -93,7 +93,8 @@ impl Deadlines {
         self.state(id, now)
     }
 
-    /// Returns at most `max` leases that have expired, with their grants. They count as expiring from now on.
+    /// Returns at most `max` leases that have expired, with their grants. They count as expiring
+    /// from now on.
     pub(crate) fn take_expired(&mut self, now: Instant, max: usize) -> Vec<(i64, u64)> {
         let mut due = Vec::new();
         while due.len() < max
@@ -112,7 +113,8 @@ impl Deadlines {
         due
     }
 
-    /// The outcome of a proposed expiry is known, or never will be: a lease that still exists is checked again.
+    /// The outcome of a proposed expiry is known, or never will be: a lease that still exists is
+    /// checked again.
     pub(crate) fn settle(&mut self, id: i64, now: Instant) {
         if let Some(timed) = self.leases.get_mut(&id) {
             timed.is_expiring = false;

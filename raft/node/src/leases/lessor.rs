@@ -1,4 +1,5 @@
-//! The lessor: keeps the time of leases while this member leads, and asks the leader while it does not.
+//! The lessor: keeps the time of leases while this member leads, and asks the leader while it does
+//! not.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -28,9 +29,11 @@ use crate::types::Vote;
 const RETRY_AFTER: Duration = Duration::from_millis(10);
 /// Limit for a proposal, which may queue behind large values on a narrow link.
 const PROPOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How often the voters learn the leader's clock. A change of leader adds up to this much to a lease.
+/// How often the voters learn the leader's clock. A change of leader adds up to this much to a
+/// lease.
 const PUBLISH_EVERY: Duration = Duration::from_millis(250);
-/// A renewal through a follower is charged up to four round trips: its own, its confirmation twice, and that of the batch before it.
+/// A renewal through a follower is charged up to four round trips: its own, its confirmation twice,
+/// and that of the batch before it.
 const MARGIN_ROUND_TRIPS: u32 = 5;
 /// How many expiries share a proposal.
 const EXPIRIES_MAX: usize = 1000;
@@ -89,7 +92,8 @@ impl Lessor {
         let (settled, mut settlements) = mpsc::unbounded_channel();
         let vote = self.context.raft.metrics().borrow_watched().vote;
         let Some(number) = self.open_epoch().await else {
-            // Tried again while this member leads, but not at once, for it may just be losing leadership.
+            // Tried again while this member leads, but not at once, for it may just be losing
+            // leadership.
             return !matches!(
                 tokio::time::timeout(RETRY_AFTER, self.context.status.changed()).await,
                 Ok(Err(_))
@@ -146,10 +150,12 @@ impl Lessor {
             let expiry = epoch.deadlines.next().map(|at| at.max(first_expiry));
             let next = expiry.into_iter().chain(retry).chain(epoch.publish_at()).min();
             tokio::select! {
-                // In this order, so that requests, of which there may always be some, do not delay the rest.
+                // In this order, so that requests, of which there may always be some, do not delay
+                // the rest.
                 biased;
                 Some(ids) = settlements.recv() => {
-                    // Expired leases are gone from the snapshot already. The others are checked again.
+                    // Expired leases are gone from the snapshot already. The others are checked
+                    // again.
                     epoch.update(self.context.reader.snapshot().leases(), Instant::now());
                     for id in ids {
                         epoch.deadlines.settle(id, Instant::now());
@@ -165,13 +171,15 @@ impl Lessor {
         }
     }
 
-    /// The time that a renewal adds to the TTL, for its confirmation and the way to the member that answers the client.
+    /// The time that a renewal adds to the TTL, for its confirmation and the way to the member that
+    /// answers the client.
     fn margin(&self) -> Duration {
         (self.context.peers.timeouts.round_trip() * MARGIN_ROUND_TRIPS).clamp(LEASE_MARGIN, GRACE)
     }
 
-    /// Whether another lease epoch was opened since: by a member that led for a moment, while this one did not notice
-    /// that it had lost leadership. The state refuses expiries of this epoch, and they would be proposed for ever.
+    /// Whether another lease epoch was opened since: by a member that led for a moment, while this
+    /// one did not notice that it had lost leadership. The state refuses expiries of this epoch,
+    /// and they would be proposed for ever.
     fn is_over(&self, epoch: &LeaseEpoch) -> bool {
         self.context.reader.snapshot().lease_epoch() > epoch.number
     }
@@ -228,7 +236,8 @@ impl Lessor {
         if waiting.is_empty() {
             return;
         }
-        // Renewed before leadership is confirmed: a later leader then begins to count after the renewal.
+        // Renewed before leadership is confirmed: a later leader then begins to count after the
+        // renewal.
         let counted_from = Instant::now() + self.margin();
         for request in waiting.iter().filter(|request| request.renew) {
             for id in &request.ids {
@@ -359,7 +368,8 @@ impl Drop for LeaseEpoch {
 }
 
 impl LeaseEpoch {
-    /// Takes in the leases that were granted or are gone since the last call, in time proportional to their number.
+    /// Takes in the leases that were granted or are gone since the last call, in time proportional
+    /// to their number.
     fn update(&mut self, leases: &OrdMap<i64, Lease>, now: Instant) {
         let changes: Vec<(i64, Option<Lease>)> = self
             .known

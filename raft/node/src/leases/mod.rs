@@ -1,8 +1,9 @@
 //! etcd leases: the leader counts their time, and followers ask it.
 //!
-//! A leader opens a lease epoch by a command before it promises anything, and takes over its predecessor's deadlines.
-//! Renewals make no log entry. One is acknowledged when a quorum has it in memory, and has confirmed that this member leads. Of a
-//! lease whose expiry has been proposed nothing is promised until the outcome is known.
+//! A leader opens a lease epoch by a command before it promises anything, and takes over its
+//! predecessor's deadlines. Renewals make no log entry. One is acknowledged when a quorum has it in
+//! memory, and has confirmed that this member leads. Of a lease whose expiry has been proposed
+//! nothing is promised until the outcome is known.
 //! `docs/decisions/raft/leases.md` has the reasons.
 
 use std::sync::Weak;
@@ -21,7 +22,8 @@ pub(crate) mod lessor;
 pub(crate) mod replication;
 pub(crate) mod request;
 
-/// Starts the lessor. `store` is this member itself, through which it proposes expiries; `boot_id` names it in them.
+/// Starts the lessor. `store` is this member itself, through which it proposes expiries; `boot_id`
+/// names it in them.
 pub(crate) fn start(
     context: &Context,
     store: Weak<dyn Store>,

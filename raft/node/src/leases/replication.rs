@@ -1,8 +1,10 @@
-//! Replication of lease deadlines in memory, so that a new leader continues where the last one stopped.
+//! Replication of lease deadlines in memory, so that a new leader continues where the last one
+//! stopped.
 //!
-//! The leader sends numbered versions of its deadlines to all voters, and acknowledges a renewal when a quorum has it. So the
-//! newest copy in any quorum has every acknowledged renewal. A member that has restarted, or runs an older release, has no copy and
-//! does not count. Without a quorum of copies, every lease gets its full time.
+//! The leader sends numbered versions of its deadlines to all voters, and acknowledges a renewal
+//! when a quorum has it. So the newest copy in any quorum has every acknowledged renewal. A member
+//! that has restarted, or runs an older release, has no copy and does not count. Without a quorum
+//! of copies, every lease gets its full time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,7 +63,8 @@ impl DeadlineTable {
         bulk::run(self.leases.len(), move || self.since(&Self::default())).await
     }
 
-    /// Applies an update. Returns false when it is older than this copy, or builds on another version.
+    /// Applies an update. Returns false when it is older than this copy, or builds on another
+    /// version.
     fn apply(&mut self, update: pb::LeaseDeadlines) -> bool {
         let version = update.version.unwrap_or_default();
         let own = (self.version.epoch, self.version.number);
@@ -108,7 +111,8 @@ impl DeadlineCopy {
         self.get().whole().await
     }
 
-    /// Applies an update. Returns false when it does not fit this copy, or another update has overtaken it.
+    /// Applies an update. Returns false when it does not fit this copy, or another update has
+    /// overtaken it.
     pub(crate) async fn apply(&self, update: pb::LeaseDeadlines) -> bool {
         if update.base != 0 {
             return self.0.lock().apply(update);
@@ -204,7 +208,8 @@ async fn replicate(
     }
 }
 
-/// The last deadlines of an earlier lease epoch, if a quorum has copies. `own` is this member's copy.
+/// The last deadlines of an earlier lease epoch, if a quorum has copies. `own` is this member's
+/// copy.
 pub(super) async fn recover(
     context: &Context,
     vote: Vote,

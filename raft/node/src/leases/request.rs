@@ -8,7 +8,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::leases::replication::DeadlineCopy;
 
-/// The least that a renewal promises: etcd's API counts whole seconds, and 0 means that the lease is gone.
+/// The least that a renewal promises: etcd's API counts whole seconds, and 0 means that the lease
+/// is gone.
 const PROMISE_MIN: Duration = Duration::from_secs(1);
 
 /// A request about leases.
@@ -37,8 +38,9 @@ impl LeaseQueue {
         (Self { queue, copy: DeadlineCopy::default() }, requests)
     }
 
-    /// The times of leases for a client of this member, at most their TTLs. A renewal that took longer than its margin is repeated
-    /// once. If that is slow too, the client is told the shorter time.
+    /// The times of leases for a client of this member, at most their TTLs. A renewal that took
+    /// longer than its margin is repeated once. If that is slow too, the client is told the shorter
+    /// time.
     pub(crate) async fn times(
         &self,
         ids: Vec<i64>,
@@ -61,7 +63,8 @@ impl LeaseQueue {
         }
     }
 
-    /// Queues a request. The sender is dropped when this member stops, or, with `leader_only`, when it does not lead.
+    /// Queues a request. The sender is dropped when this member stops, or, with `leader_only`, when
+    /// it does not lead.
     pub(crate) fn request(
         &self,
         ids: Vec<i64>,

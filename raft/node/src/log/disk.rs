@@ -1,6 +1,7 @@
 //! The log on the disk, in openraft's types.
 //!
-//! openraft counts log indexes from 0. Records on the disk count from 1, so that 0 can say that there is none.
+//! openraft counts log indexes from 0. Records on the disk count from 1, so that 0 can say that
+//! there is none.
 
 use std::io;
 use std::path::Path;
@@ -32,7 +33,8 @@ struct RecoveredLog {
 }
 
 impl LogDisk {
-    /// Opens the log in a folder. Blocks. `before_write` is called before each write, on the thread that writes.
+    /// Opens the log in a folder. Blocks. `before_write` is called before each write, on the thread
+    /// that writes.
     pub(crate) fn open(
         folder: &Path,
         before_write: impl Fn() + Send + 'static,
@@ -101,7 +103,8 @@ impl LogDisk {
         self.writer.scan(from, bytes_max)
     }
 
-    /// Appends entries. `done` is called when they are durable, or with an error when they never will be.
+    /// Appends entries. `done` is called when they are durable, or with an error when they never
+    /// will be.
     pub(crate) fn append(
         &self,
         entries: Vec<Entry>,
@@ -182,8 +185,8 @@ impl RecoveredLog {
             leader_id: LeaderId { term, node_id },
             committed,
         });
-        // Earlier builds wrote the committed index ahead of its entry. So it counts only when that entry is there, and
-        // never below what was purged.
+        // Earlier builds wrote the committed index ahead of its entry. So it counts only when that
+        // entry is there, and never below what was purged.
         let committed = match committed.map(loaded_id) {
             Some(id) if purged.is_none_or(|purged| purged.index < id.index) => {
                 let index = id.index + 1;

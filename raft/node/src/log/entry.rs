@@ -1,5 +1,5 @@
-//! The format of log entries, log ids and memberships on the disk. It lasts: later builds must read what earlier ones
-//! wrote.
+//! The format of log entries, log ids and memberships on the disk. It lasts: later builds must read
+//! what earlier ones wrote.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -71,7 +71,8 @@ pub(crate) fn loaded_id((term, leader, index): StoredId) -> LogId {
     log_id(term, leader, index)
 }
 
-/// Encodes an entry, and returns it with the index of its record: openraft counts from 0, records from 1.
+/// Encodes an entry, and returns it with the index of its record: openraft counts from 0, records
+/// from 1.
 pub(crate) fn encode_entry(entry: &Entry) -> (u64, Bytes) {
     let size = entry_size(entry);
     let payload = match &entry.payload {

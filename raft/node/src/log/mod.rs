@@ -1,4 +1,5 @@
-//! The Raft log of this member: openraft's log storage over `raft/log`, and the format of its entries.
+//! The Raft log of this member: openraft's log storage over `raft/log`, and the format of its
+//! entries.
 
 pub(crate) mod disk;
 pub(crate) mod entry;

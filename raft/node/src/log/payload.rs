@@ -1,16 +1,16 @@
-//! The payload of a log entry: proposals, each encoded by the member that made it, one after the other, compressed with
-//! LZ4 where that saves space.
+//! The payload of a log entry: proposals, each encoded by the member that made it, one after the
+//! other, compressed with LZ4 where that saves space.
 //!
-//! Objects that are written together are much alike, and shrink to a fifth. The leader compresses once; two members get
-//! the result over the network, and three write it to their disks twice. Encrypted values do not compress, and stay as
-//! they are.
+//! Objects that are written together are much alike, and shrink to a fifth. The leader compresses
+//! once; two members get the result over the network, and three write it to their disks twice.
+//! Encrypted values do not compress, and stay as they are.
 
 use std::mem::size_of;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-/// In place of the length of the first proposal: the uncompressed length and an LZ4 block follow. No proposal is that
-/// long.
+/// In place of the length of the first proposal: the uncompressed length and an LZ4 block follow.
+/// No proposal is that long.
 const COMPRESSED: u32 = u32::MAX;
 
 /// Before the block: [`COMPRESSED`], and the uncompressed length.
@@ -19,10 +19,12 @@ const PREFIX: usize = 2 * size_of::<u32>();
 /// Compressing less than this saves no page of the disk and no packet.
 const COMPRESSED_MIN: usize = 1024;
 
-/// LZ4 compresses no better than this. A payload that claims more is damaged, and must not cost memory.
+/// LZ4 compresses no better than this. A payload that claims more is damaged, and must not cost
+/// memory.
 const RATIO_MAX: usize = 255;
 
-/// Joins encoded proposals into a payload. It is compressed if it may be, and if that saves an eighth.
+/// Joins encoded proposals into a payload. It is compressed if it may be, and if that saves an
+/// eighth.
 pub(crate) fn join<'a>(
     proposals: impl Iterator<Item = &'a Bytes> + Clone,
     may_compress: bool,

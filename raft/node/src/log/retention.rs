@@ -1,7 +1,8 @@
-//! Log retention: entries that are kept for members which are being sent a snapshot, for they need what comes after it.
+//! Log retention: entries that are kept for members which are being sent a snapshot, for they need
+//! what comes after it.
 //!
-//! Where the log grows faster than a snapshot travels, those entries would otherwise be purged before the snapshot
-//! arrives, and the member would need another snapshot, again and again.
+//! Where the log grows faster than a snapshot travels, those entries would otherwise be purged
+//! before the snapshot arrives, and the member would need another snapshot, again and again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

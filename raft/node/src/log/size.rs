@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 
 use parking_lot::Mutex;
 
-/// The bytes of the log up to each append. The log updates it, and `maintenance/snapshot_policy.rs` reads it.
+/// The bytes of the log up to each append. The log updates it, and `maintenance/snapshot_policy.rs`
+/// reads it.
 #[derive(Debug, Default)]
 pub(crate) struct LogSize {
     sizes: Mutex<AppendSizes>,
@@ -71,7 +72,8 @@ impl LogSize {
         sizes.bytes_until(last).saturating_sub(sizes.bytes_until(after))
     }
 
-    /// The highest index up to which the log can be purged so that at least `bytes` remain between it and `below`.
+    /// The highest index up to which the log can be purged so that at least `bytes` remain between
+    /// it and `below`.
     pub(crate) fn purgeable(&self, below: Option<u64>, bytes: u64) -> Option<u64> {
         let sizes = self.sizes.lock();
         let limit = sizes.bytes_until(below).checked_sub(bytes)?;

@@ -1,5 +1,5 @@
-//! openraft's log storage: the log on the disk, and a cache of the newest entries, so that replication and apply do not
-//! read from the disk what was written a moment ago.
+//! openraft's log storage: the log on the disk, and a cache of the newest entries, so that
+//! replication and apply do not read from the disk what was written a moment ago.
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -24,7 +24,8 @@ use crate::types::{Entry, LogId, TypeConfig, Vote};
 /// The size of the cache. Followers that lag further are served from the disk.
 const CACHE_BYTES_MAX: usize = 4 << 20;
 
-/// Entries stay in the cache about this long, or up to twice as long: by then every healthy member has applied them.
+/// Entries stay in the cache about this long, or up to twice as long: by then every healthy member
+/// has applied them.
 const TRIM_EVERY: Duration = Duration::from_secs(1);
 
 /// The cache keeps room for so many entries when it shrinks.
@@ -58,7 +59,8 @@ struct EntryCache {
 pub(crate) struct CacheTrimmer(Arc<Mutex<EntryCache>>);
 
 impl CacheTrimmer {
-    /// Drops old durable entries for as long as the member runs. They would otherwise stay until newer ones fill the cache.
+    /// Drops old durable entries for as long as the member runs. They would otherwise stay until
+    /// newer ones fill the cache.
     pub(crate) async fn run(self) {
         loop {
             tokio::time::sleep(TRIM_EVERY).await;
@@ -118,7 +120,8 @@ impl EntryCache {
         self.durable = self.durable.min(after);
     }
 
-    /// Copies entries `start..end`, as far as they are cached, up to a limit of bytes, but at least one.
+    /// Copies entries `start..end`, as far as they are cached, up to a limit of bytes, but at least
+    /// one.
     fn read(&self, start: u64, end: u64, limit: usize, into: &mut Vec<Entry>) {
         let Some(first) = self.first() else { return };
         let skip = usize::try_from(start.saturating_sub(first)).unwrap_or(usize::MAX);
@@ -162,7 +165,8 @@ impl LogStorage {
         self.size.clone()
     }
 
-    /// Reads entries `start..end` up to a limit of bytes: from the cache, and from the disk those that are older.
+    /// Reads entries `start..end` up to a limit of bytes: from the cache, and from the disk those
+    /// that are older.
     async fn read(&self, start: u64, end: u64, limit: usize) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::new();
         let first = {
@@ -252,7 +256,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
         let saved = self.disk.vote().map(|saved| saved.leader_id);
         assert!(saved <= Some(vote.leader_id), "the vote falls from {saved:?} to {vote}");
-        // Raft needs only term and candidate on the disk. That the candidate has won is not worth two more syncs in each election.
+        // Raft needs only term and candidate on the disk. That the candidate has won is not worth
+        // two more syncs in each election.
         if saved == Some(vote.leader_id) {
             self.disk.set_vote(*vote);
             return Ok(());
@@ -342,7 +347,8 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
         if !is_prefix {
             return purged.await;
         }
-        // The core sends no heartbeats while it waits here, and committed entries that outlive a crash do no harm.
+        // The core sends no heartbeats while it waits here, and committed entries that outlive a
+        // crash do no harm.
         tokio::spawn(async move {
             purged.await.inspect_err(|error| tracing::error!("purging the log: {error}"))
         });

@@ -1,7 +1,7 @@
 //! The [worker](crate::threads::worker) that writes this member's log.
 //!
-//! So the Raft core goes on while the database makes room, and a vote never overtakes an append. Writes that arrive
-//! during a sync share the next one.
+//! So the Raft core goes on while the database makes room, and a vote never overtakes an append.
+//! Writes that arrive during a sync share the next one.
 
 use std::io;
 use std::path::Path;
@@ -31,7 +31,8 @@ pub(crate) struct WriterThread {
 }
 
 impl WriterThread {
-    /// Opens the log in a folder. Blocks. `before_write` is called before each write, on the thread that writes.
+    /// Opens the log in a folder. Blocks. `before_write` is called before each write, on the thread
+    /// that writes.
     pub(crate) fn open(
         folder: &Path,
         before_write: impl Fn() + Send + 'static,
@@ -84,8 +85,8 @@ impl LogWriter for WriterThread {
     }
 
     fn save_committed(&self, committed: Vec<u8>) {
-        // It is not worth a write of its own. The next append takes it along, and so it comes after all writes that are
-        // queued now: the entries that it speaks of may be among them.
+        // It is not worth a write of its own. The next append takes it along, and so it comes after
+        // all writes that are queued now: the entries that it speaks of may be among them.
         *self.committed.lock() = Some(committed);
     }
 

@@ -1,9 +1,10 @@
-//! Consistency check: the leader compares the hash of every member's state at the same log index, several times a
-//! second, and once a second while it applies nothing.
+//! Consistency check: the leader compares the hash of every member's state at the same log index,
+//! several times a second, and once a second while it applies nothing.
 //!
-//! A member that differs from a majority fences itself. When no hash can have a majority, nobody knows the right state,
-//! and writes are refused. The same requests carry other news: which disks are full, whether writes are refused,
-//! feature levels, memory, and how much of the log each member has stored.
+//! A member that differs from a majority fences itself. When no hash can have a majority, nobody
+//! knows the right state, and writes are refused. The same requests carry other news: which disks
+//! are full, whether writes are refused, feature levels, memory, and how much of the log each
+//! member has stored.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -39,9 +40,11 @@ use crate::state::pending_proposals::PendingProposals;
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// How much longer the interval is at rest.
 const REST_DELAY: Duration = Duration::from_millis(600);
-/// How long a member may take to answer, over a new connection to a distant one. No check waits for an earlier one.
+/// How long a member may take to answer, over a new connection to a distant one. No check waits for
+/// an earlier one.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a member waits until it has applied the index. Leaders of earlier releases give up after twice as long.
+/// How long a member waits until it has applied the index. Leaders of earlier releases give up
+/// after twice as long.
 const APPLY_WAIT: Duration = Duration::from_millis(150);
 /// The hashes of so many indexes are kept: those of all checks within [`TIMEOUT`].
 const INDEXES_MAX: usize = 16;
@@ -173,7 +176,8 @@ impl ConsistencyChecker {
         }
     }
 
-    /// Sends checks, and acts on each answer as it arrives, so that a silent or distant member delays nothing.
+    /// Sends checks, and acts on each answer as it arrives, so that a silent or distant member
+    /// delays nothing.
     async fn lead(&self) {
         let id = self.peers.headers.id;
         let mut reports = Reports::default();
@@ -192,7 +196,8 @@ impl ConsistencyChecker {
             );
             let request = self.request(&reports, index);
             answers.extend(self.send(&request));
-            // A member with a slow disk never has the latest index of a busy leader, so it is asked again.
+            // A member with a slow disk never has the latest index of a busy leader, so it is asked
+            // again.
             if let Some(missed) = reports.missed.take().filter(|missed| *missed != index) {
                 answers.extend(self.send(&self.request(&reports, missed)));
             }
@@ -204,7 +209,8 @@ impl ConsistencyChecker {
                     storing.push(self.store_settings(settings));
                 }
                 let news = self.request(&reports, index);
-                // Followers encode and admit their own writes, so they are told of a change at once.
+                // Followers encode and admit their own writes, so they are told of a change at
+                // once.
                 if news.level != request.level
                     || news.refusing.is_some() != request.refusing.is_some()
                 {
@@ -214,7 +220,8 @@ impl ConsistencyChecker {
                     biased;
                     () = &mut pause => break,
                     Some(()) = storing.next() => {}
-                    // Clients arrive as soon as the leader is ready, and some requests need the level.
+                    // Clients arrive as soon as the leader is ready, and some requests need the
+                    // level.
                     Ok(()) = status.changed(), if !is_ready => {}
                     Some((member, index, answer)) = answers.next() => self.record(&mut reports, member, index, answer),
                 }
@@ -222,7 +229,8 @@ impl ConsistencyChecker {
         }
     }
 
-    /// Waits for the next check: longer while writes are accepted and nothing is applied after `index`.
+    /// Waits for the next check: longer while writes are accepted and nothing is applied after
+    /// `index`.
     async fn pause(&self, index: u64) {
         tokio::time::sleep(CHECK_EVERY).await;
         if self.responder.write_refusal.current().is_none() {
@@ -235,8 +243,8 @@ impl ConsistencyChecker {
         self.raft.metrics().borrow_watched().membership_config.voter_ids().collect()
     }
 
-    /// Derives the feature level and the smallest voter's memory. Returns the commands that store what has changed. Any report
-    /// lowers a setting, and only the reports of all raise it.
+    /// Derives the feature level and the smallest voter's memory. Returns the commands that store
+    /// what has changed. Any report lowers a setting, and only the reports of all raise it.
     fn update_settings(&self, reports: &Reports) -> Vec<Command> {
         let HashResponder { levels, pending, applied, .. } = &*self.responder;
         let stored = *applied.borrow();
@@ -288,7 +296,8 @@ impl ConsistencyChecker {
         tokio::time::sleep(CHECK_EVERY).await;
     }
 
-    /// Records a member's answer to the check at `index`, or that it gave none, and decides whether writes are refused.
+    /// Records a member's answer to the check at `index`, or that it gave none, and decides whether
+    /// writes are refused.
     fn record(
         &self,
         reports: &mut Reports,
@@ -366,8 +375,8 @@ impl ConsistencyChecker {
         }
     }
 
-    /// Refuses writes when too many disks are full. A leader with a full disk hands over while the voters with free
-    /// space are a quorum.
+    /// Refuses writes when too many disks are full. A leader with a full disk hands over while the
+    /// voters with free space are a quorum.
     fn act_on_full_disks(
         &self,
         voters: &BTreeSet<u64>,
@@ -412,7 +421,8 @@ impl ConsistencyChecker {
         }
     }
 
-    /// Makes a call for each other member. It returns the member, the index, and the answer if one came in time.
+    /// Makes a call for each other member. It returns the member, the index, and the answer if one
+    /// came in time.
     fn send(
         &self,
         request: &pb::CompareRequest,
@@ -429,7 +439,8 @@ impl ConsistencyChecker {
                 pb::CompareRequest { header: peers.headers.to(member), ..request.clone() };
             let call = async move {
                 let Ok(answer) = timeout(TIMEOUT, client?.compare(request)).await.ok()? else {
-                    // A member that has lost its data, or went back to an old disk, learns from this where its cluster is.
+                    // A member that has lost its data, or went back to an old disk, learns from
+                    // this where its cluster is.
                     let _ = send_hello(&peers, member, &address, Lane::Control).await;
                     return None;
                 };

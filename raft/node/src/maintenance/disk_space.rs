@@ -1,5 +1,5 @@
-//! Free space on the disk. Writes are refused while there is still enough for all that goes on without them: votes,
-//! elections, flushes, snapshots.
+//! Free space on the disk. Writes are refused while there is still enough for all that goes on
+//! without them: votes, elections, flushes, snapshots.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -104,8 +104,8 @@ fn free_bytes(folder: &Path) -> Option<u64> {
     stat.f_bavail.checked_mul(stat.f_frsize)
 }
 
-/// After space was low, a quarter more than the reserve must be free, so that writes do not begin and end with every
-/// flush.
+/// After space was low, a quarter more than the reserve must be free, so that writes do not begin
+/// and end with every flush.
 fn classify(before: FreeSpace, free: u64, reserve: u64) -> FreeSpace {
     let enough =
         if before == FreeSpace::Enough { reserve } else { reserve.saturating_add(reserve / 4) };

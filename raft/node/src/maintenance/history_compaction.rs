@@ -1,7 +1,8 @@
 //! History compaction: the leader proposes to compact revisions of a certain age.
 //!
-//! Its samples of the revision are replicated, so compaction goes on however briefly each leader lives. A new leader takes their
-//! ages from the wall clock. From then on the monotonic clock measures them.
+//! Its samples of the revision are replicated, so compaction goes on however briefly each leader
+//! lives. A new leader takes their ages from the wall clock. From then on the monotonic clock
+//! measures them.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::config::Compaction;
 use crate::environment::simulation::is_simulated;
 use crate::timeouts::CALL_TIMEOUT;
 
-/// The record has about this many samples at most, which keeps it small under a retention of months.
+/// The record has about this many samples at most, which keeps it small under a retention of
+/// months.
 const SAMPLES_MAX: u32 = 200;
 
 /// Runs for as long as `store` lives.

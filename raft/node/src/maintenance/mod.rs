@@ -1,4 +1,5 @@
-//! Background upkeep: consistency of the replicas, room on the disk, the length of the log and of the history.
+//! Background upkeep: consistency of the replicas, room on the disk, the length of the log and of
+//! the history.
 
 use std::sync::{Arc, Weak};
 
@@ -35,7 +36,8 @@ pub(crate) struct Maintained {
     pub(crate) scrubber: Option<Scrubber>,
 }
 
-/// Makes what answers the leader's consistency checks, and starts to watch the room on the disk, which it reports.
+/// Makes what answers the leader's consistency checks, and starts to watch the room on the disk,
+/// which it reports.
 pub(crate) fn responder(
     context: &Context,
     pending: Arc<PendingProposals>,
@@ -58,8 +60,8 @@ pub(crate) fn responder(
     })
 }
 
-/// Starts the upkeep of log, state and disk. `store` is this member itself, through which the leader compacts the
-/// history.
+/// Starts the upkeep of log, state and disk. `store` is this member itself, through which the
+/// leader compacts the history.
 pub(crate) fn start(
     context: &Context,
     maintained: Maintained,

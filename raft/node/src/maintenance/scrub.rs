@@ -1,8 +1,9 @@
-//! Scrub: reads and checks all data on the disk in the background (log, state, latest snapshot, and the write-ahead
-//! logs of RocksDB), so that damage is found before the data are needed. It reads slowly enough not to disturb.
+//! Scrub: reads and checks all data on the disk in the background (log, state, latest snapshot, and
+//! the write-ahead logs of RocksDB), so that damage is found before the data are needed. It reads
+//! slowly enough not to disturb.
 //!
-//! The hash over the live entries is computed again, over the state in memory and over the latest snapshot. Damage
-//! makes this member step down (`repair/step_down.rs`).
+//! The hash over the live entries is computed again, over the state in memory and over the latest
+//! snapshot. Damage makes this member step down (`repair/step_down.rs`).
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -23,7 +24,8 @@ use crate::state::reader::StateReader;
 /// How much is read at a time. A member that stops waits for one piece.
 const PIECE_BYTES: u64 = 256 << 10;
 
-/// The state in memory is read so many times faster than the disk: its snapshot takes memory meanwhile.
+/// The state in memory is read so many times faster than the disk: its snapshot takes memory
+/// meanwhile.
 const MEMORY_RATE: u64 = 64;
 
 /// Reads all data, again and again.
@@ -40,8 +42,8 @@ pub(crate) struct Scrubber {
 }
 
 impl Scrubber {
-    /// Runs for as long as the member does. The first pass begins after the first interval, for a start has read all of
-    /// log and state.
+    /// Runs for as long as the member does. The first pass begins after the first interval, for a
+    /// start has read all of log and state.
     pub(crate) async fn run(self) {
         if self.config.every.is_zero() || self.config.bytes_per_second == 0 {
             return;
@@ -81,8 +83,8 @@ impl Scrubber {
         self.checkpoint().await
     }
 
-    /// Checks the state in memory: the rolling hash is updated with each write, and does not notice damage of the
-    /// memory.
+    /// Checks the state in memory: the rolling hash is updated with each write, and does not notice
+    /// damage of the memory.
     async fn memory(&self) -> io::Result<()> {
         let (state, mut scrub) = (self.reader.snapshot(), HashScrub::default());
         let rate = self.config.bytes_per_second.saturating_mul(MEMORY_RATE);
@@ -102,8 +104,8 @@ impl Scrubber {
         .await
     }
 
-    /// Checks the write-ahead logs in the folder of a database. They are dropped from the system's cache first, so that
-    /// they are read from the disk.
+    /// Checks the write-ahead logs in the folder of a database. They are dropped from the system's
+    /// cache first, so that they are read from the disk.
     async fn wal(&self, folder: PathBuf) -> io::Result<()> {
         let found = run_blocking(move || {
             raft_log::drop_page_cache(&folder)?;
@@ -152,7 +154,8 @@ impl Scrubber {
         self.pieces_at(self.config.bytes_per_second, work).await
     }
 
-    /// The same at so many bytes per second: sleeps after each piece as long as it should have taken.
+    /// The same at so many bytes per second: sleeps after each piece as long as it should have
+    /// taken.
     async fn pieces_at(
         &self,
         rate: u64,

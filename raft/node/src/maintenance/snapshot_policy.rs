@@ -1,5 +1,5 @@
-//! Snapshot policy: when snapshots are made and the log is purged. It counts bytes, and keeps entries for followers
-//! that lag a little.
+//! Snapshot policy: when snapshots are made and the log is purged. It counts bytes, and keeps
+//! entries for followers that lag a little.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,15 +16,16 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 /// The same while nothing is applied. Only the end of a transfer can then free more of the log.
 const IDLE_PAUSE: Duration = Duration::from_secs(3);
 
-/// The log kept for members that are being sent a snapshot may be so many times as large as the log that is kept in any
-/// case.
+/// The log kept for members that are being sent a snapshot may be so many times as large as the log
+/// that is kept in any case.
 const RETAINED_MAX_TIMES: u64 = 4;
 
-/// `keep_log_bytes` is for each such part of the store, which makes its default an eighth of a large store.
+/// `keep_log_bytes` is for each such part of the store, which makes its default an eighth of a
+/// large store.
 const STORE_UNIT_BYTES: u64 = 512 << 20;
 
-/// The log to keep before the snapshot. A member with a large store takes long to start, and if the log has moved on by then, it needs a
-/// snapshot, and memory for two states.
+/// The log to keep before the snapshot. A member with a large store takes long to start, and if the
+/// log has moved on by then, it needs a snapshot, and memory for two states.
 fn kept_bytes(keep_log_bytes: u64, store_bytes: u64) -> u64 {
     keep_log_bytes.saturating_mul((store_bytes / STORE_UNIT_BYTES).max(1))
 }

@@ -1,5 +1,5 @@
-//! Watch progress: watchers without events learn the current revision if they ask for it, so that their clients can resume
-//! after a compaction.
+//! Watch progress: watchers without events learn the current revision if they ask for it, so that
+//! their clients can resume after a compaction.
 //!
 //! The same task trims old events from memory.
 
@@ -12,11 +12,11 @@ use tokio::time::Instant;
 use crate::state::applied::AppliedState;
 use crate::state::reader::StateReader;
 
-/// How long a watcher may lag behind the store's revision. Each report costs a message for each watch of `trireme.v1`.
-/// kubeadm gives etcd the same interval.
+/// How long a watcher may lag behind the store's revision. Each report costs a message for each
+/// watch of `trireme.v1`. kubeadm gives etcd the same interval.
 const WAKE_EVERY: Duration = Duration::from_secs(5);
-/// Events stay in memory for at least this long, and at most twice as long, when there is room for them. A watch resumes from
-/// its last bookmark, which is up to a minute old.
+/// Events stay in memory for at least this long, and at most twice as long, when there is room for
+/// them. A watch resumes from its last bookmark, which is up to a minute old.
 const TRIM_EVERY: Duration = Duration::from_secs(75);
 
 /// Runs for as long as the state is applied.

@@ -1,5 +1,5 @@
-//! Write refusals: the leader tells all members when writes must be refused, because disks are full or the states have
-//! diverged.
+//! Write refusals: the leader tells all members when writes must be refused, because disks are full
+//! or the states have diverged.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::peer::convert;
 const VALID_FOR: Duration = Duration::from_secs(2);
 
 const NODE_LEASES: &[u8] = b"/registry/coordination.k8s.io/leases/kube-node-lease/";
-/// Several times the size of a node's Lease, so that no other use of the exemption drains the disk's reserve.
+/// Several times the size of a node's Lease, so that no other use of the exemption drains the
+/// disk's reserve.
 const NODE_LEASE_BYTES_MAX: usize = 4 << 10;
 
 /// The write refusal that the leader sent last.
@@ -81,7 +82,8 @@ impl CurrentRefusal {
             .map(|(refusal, _)| refusal.clone())
     }
 
-    /// Why these commands are refused. Those that free space are accepted, and on a nearly full disk the Leases of nodes.
+    /// Why these commands are refused. Those that free space are accepted, and on a nearly full
+    /// disk the Leases of nodes.
     pub(crate) fn check(&self, commands: &[Command]) -> Option<WriteRefusal> {
         let refusal = self.current()?;
         let is_full = self.is_disk_critical.load(Ordering::Relaxed)
@@ -93,7 +95,8 @@ impl CurrentRefusal {
     }
 }
 
-/// A node that cannot renew its Lease stops its pods that have a failover time, and a full store could not replace them.
+/// A node that cannot renew its Lease stops its pods that have a failover time, and a full store
+/// could not replace them.
 fn renews_node_lease(command: &Command) -> bool {
     let Command::Object(object) = command.unattributed() else { return false };
     object.key.starts_with(NODE_LEASES)

@@ -1,5 +1,5 @@
-//! The client for requests about the membership, on any member. It sends them to the leader, and tries again through
-//! elections until the deadline. Each request is idempotent.
+//! The client for requests about the membership, on any member. It sends them to the leader, and
+//! tries again through elections until the deadline. Each request is idempotent.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
 use crate::types::Address;
 
-/// How long until a request is tried again that found no leader, or that the leader could not carry out yet.
+/// How long until a request is tried again that found no leader, or that the leader could not carry
+/// out yet.
 const RETRY_AFTER: Duration = Duration::from_millis(20);
 /// How long one attempt may take.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(6);
@@ -91,8 +92,8 @@ impl AdminClient {
         }
     }
 
-    /// Adds a member as a learner, under an id that was never used or that was reserved for it. A member without a name
-    /// reserves an id for the one that joins with this peer address.
+    /// Adds a member as a learner, under an id that was never used or that was reserved for it. A
+    /// member without a name reserves an id for the one that joins with this peer address.
     pub(crate) async fn add(&self, member: &Member, deadline: Instant) -> Result<u64, AdminError> {
         let address = Address::from(member);
         // Asked without an id first, so that a refusal costs none.
@@ -142,8 +143,8 @@ impl AdminClient {
         self.request(Order::Started(member), deadline).await.map(drop)
     }
 
-    /// Sets what a member is meant to be, and waits until it is. When it has to wait, returns at once what it waits
-    /// for.
+    /// Sets what a member is meant to be, and waits until it is. When it has to wait, returns at
+    /// once what it waits for.
     pub(crate) async fn set_kind(
         &self,
         id: u64,

@@ -100,8 +100,8 @@ impl AdminHandler {
         kind_change::promotion_blocker(view, &self.policy, id).unwrap_or_default()
     }
 
-    /// Adds a member as a learner. One without an id only asks whether it may join, and gets the id that is reserved
-    /// for it, if there is one.
+    /// Adds a member as a learner. One without an id only asks whether it may join, and gets the id
+    /// that is reserved for it, if there is one.
     async fn add(&self, seen: &Observation, member: &pb::Member) -> Answer {
         let (id, mut address) = (member.id, convert::address_from_pb(member));
         address.birth = 0;
@@ -113,7 +113,8 @@ impl AdminHandler {
         if seen.view.members.contains_key(&id) {
             return Answer::Done(String::new());
         }
-        // A machine that lost its data joins under its old name, which is refused while the old member lives.
+        // A machine that lost its data joins under its old name, which is refused while the old
+        // member lives.
         let namesake = seen.view.members.iter().find(|(other, known)| {
             !address.is_reserved()
                 && known.name == address.name
@@ -133,8 +134,8 @@ impl AdminHandler {
             .nodes()
             .find(|(_, known)| known.peer == address.peer);
         match at_address {
-            // Given away at once: another member from this address, also the same one after a lost answer, gets a new
-            // id.
+            // Given away at once: another member from this address, also the same one after a lost
+            // answer, gets a new id.
             Some((reserved, known)) if id == 0 && known.is_reserved() && !address.is_reserved() => {
                 let kind =
                     if address.kind == MemberKind::Replica { address.kind } else { known.kind };
@@ -272,8 +273,9 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The addresses for the membership of a member that was started with these, or why they cannot be right. A new peer
-/// address counts only when the member answers there, and no longer at the old one.
+/// The addresses for the membership of a member that was started with these, or why they cannot be
+/// right. A new peer address counts only when the member answers there, and no longer at the old
+/// one.
 async fn verify_addresses(
     peers: &Arc<Peers>,
     known: &Address,

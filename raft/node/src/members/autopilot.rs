@@ -1,4 +1,5 @@
-//! Autopilot: while this member leads, it makes the changes that [`next_change`] plans, one after the other.
+//! Autopilot: while this member leads, it makes the changes that [`next_change`] plans, one after
+//! the other.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,15 @@
-//! Autopilot's plan: the next change of the voters, from what the leader sees. Pure, so that tables can test it.
+//! Autopilot's plan: the next change of the voters, from what the leader sees. Pure, so that tables
+//! can test it.
 //!
 //! One change at a time, and after each the cluster can go on whatever happens next:
 //! - a learner votes only when it has caught up;
-//! - the number of voters is odd: a fourth master waits for a fifth. But two that remain both vote, so that a write is on two disks;
+//! - the number of voters is odd: a fourth master waits for a fifth. But two that remain both vote,
+//!   so that a write is on two disks;
 //! - a voter that leaves is replaced in the same change if a learner is ready;
-//! - no change is begun that the living members cannot finish: they must be a quorum of the old voters and of the new
-//!   ones;
-//! - a voter that did not ask to leave is dropped only if the living members without it are such a quorum.
+//! - no change is begun that the living members cannot finish: they must be a quorum of the old
+//!   voters and of the new ones;
+//! - a voter that did not ask to leave is dropped only if the living members without it are such a
+//!   quorum.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +39,8 @@ pub(crate) struct MemberView {
     pub(crate) voter: bool,
     /// How long ago it last answered.
     pub(crate) silent: Duration,
-    /// Whether it has acknowledged nothing to this leader. It may be dead, because `silent` counts from the election.
+    /// Whether it has acknowledged nothing to this leader. It may be dead, because `silent` counts
+    /// from the election.
     pub(crate) is_unheard: bool,
     /// Entries of the log that it lacks.
     pub(crate) behind: u64,
@@ -104,7 +108,8 @@ pub(crate) fn target_voters(view: &ClusterView, policy: &Autopilot) -> Option<BT
     (!target.is_empty() && view.can_commit(&voters, &target, policy)).then_some(target)
 }
 
-/// Changes that nobody asked for: replaces dead voters, makes an even number odd, promotes waiting masters.
+/// Changes that nobody asked for: replaces dead voters, makes an even number odd, promotes waiting
+/// masters.
 fn maintain_voters(
     view: &ClusterView,
     policy: &Autopilot,
@@ -207,7 +212,8 @@ impl ClusterView {
         let learners =
             self.members.iter().filter(|(_, seen)| !seen.voter && seen.kind == MemberKind::Master);
         learners
-            // Nobody has joined under a reserved id. Right after an election it seems to have answered all the same.
+            // Nobody has joined under a reserved id. Right after an election it seems to have
+            // answered all the same.
             .filter(|(_, seen)| !seen.name.is_empty())
             .filter(|(id, seen)| self.is_fresh(**id, policy) && seen.behind <= policy.lag_entries)
             .map(|(id, _)| *id)
@@ -221,7 +227,8 @@ impl ClusterView {
         self.members[&id].kind != MemberKind::Master || successor.is_some()
     }
 
-    /// The voter to drop when their number must become odd: a silent one, else the newest, and never the leader.
+    /// The voter to drop when their number must become odd: a silent one, else the newest, and
+    /// never the leader.
     fn voter_to_demote(&self, of: &BTreeSet<u64>, policy: &Autopilot) -> Option<u64> {
         let others = of.iter().copied().filter(|id| *id != self.leader);
         others.max_by_key(|id| (!self.is_fresh(*id, policy), *id))
@@ -232,8 +239,8 @@ impl ClusterView {
 mod tests {
     use super::*;
 
-    /// `1* 2 3- 4? 5!`: 1 leads, 2 votes, 3 votes and is dead, 4 is a learner that has caught up, 5 one that has not.
-    /// `~` (not heard since the election), `=kind` and `@name` may follow an id.
+    /// `1* 2 3- 4? 5!`: 1 leads, 2 votes, 3 votes and is dead, 4 is a learner that has caught up, 5
+    /// one that has not. `~` (not heard since the election), `=kind` and `@name` may follow an id.
     fn view(text: &str) -> ClusterView {
         let mut view = ClusterView::default();
         for word in text.split_whitespace() {
@@ -363,7 +370,8 @@ mod tests {
         check("until a third joins", "1* 2 3?", voters(&[1, 2, 3]));
     }
 
-    /// From every small view the changes come to an end, and the living members can commit each of them.
+    /// From every small view the changes come to an end, and the living members can commit each of
+    /// them.
     #[test]
     fn planned_changes_are_safe_and_come_to_an_end() {
         let policy = Autopilot::default();

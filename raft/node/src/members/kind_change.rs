@@ -1,4 +1,5 @@
-//! Requests to change what a member is meant to be: whether they make sense, and are safe now. Pure.
+//! Requests to change what a member is meant to be: whether they make sense, and are safe now.
+//! Pure.
 
 use raft_state::store::MemberKind;
 

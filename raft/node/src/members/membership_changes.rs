@@ -30,7 +30,8 @@ impl MembershipChanges {
         Self { raft, one_at_a_time: Mutex::new(()), kind_changed: Notify::new() }
     }
 
-    /// Makes a change if the membership is still the one of the log entry `at`, and waits until it is committed.
+    /// Makes a change if the membership is still the one of the log entry `at`, and waits until it
+    /// is committed.
     pub(crate) async fn apply(
         &self,
         change: ChangeMembers<u64, Address>,

@@ -1,8 +1,9 @@
 //! Cluster membership: members that join, vote, leave, and come back after a disaster.
 //!
-//! What people ask for is the *kind* that a member is meant to be. It is replicated in the membership itself. The
-//! leader's autopilot brings the voters in line with the kinds, one safe change at a time, whichever member leads. So
-//! every request is idempotent, and a crash in the midst of one leaves nothing to clean up.
+//! What people ask for is the *kind* that a member is meant to be. It is replicated in the
+//! membership itself. The leader's autopilot brings the voters in line with the kinds, one safe
+//! change at a time, whichever member leads. So every request is idempotent, and a crash in the
+//! midst of one leaves nothing to clean up.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -32,7 +33,8 @@ pub(crate) mod removal;
 pub(crate) mod restore;
 pub(crate) mod step_down_permit;
 
-/// Makes the client for requests about the membership. `store` is this member itself, through which new ids are minted.
+/// Makes the client for requests about the membership. `store` is this member itself, through which
+/// new ids are minted.
 pub(crate) fn admin(
     context: &Context,
     removed_ids: RemovedIds,
@@ -51,7 +53,8 @@ pub(crate) fn admin(
     AdminClient { id: context.id(), handler: Arc::new(handler), peers, leader, status, store }
 }
 
-/// Starts autopilot, and tells the leader of new addresses; and forms the cluster when `first_members` are given.
+/// Starts autopilot, and tells the leader of new addresses; and forms the cluster when
+/// `first_members` are given.
 pub(crate) fn start(
     context: &Context,
     admin: &AdminClient,

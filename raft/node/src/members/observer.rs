@@ -1,4 +1,5 @@
-//! Observes the members as the leader: how long each has been silent, and how far its log is behind.
+//! Observes the members as the leader: how long each has been silent, and how far its log is
+//! behind.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

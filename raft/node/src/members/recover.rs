@@ -1,9 +1,10 @@
-//! Disaster recovery: makes a new cluster of one survivor, when the quorum of the old one is lost for good.
+//! Disaster recovery: makes a new cluster of one survivor, when the quorum of the old one is lost
+//! for good.
 //!
-//! Two entries are appended to the survivor's log: a membership of it alone, and a bump of the revision. When it starts
-//! again it is its own quorum, elects itself, and commits all of its log: what was acknowledged and reached it, and
-//! perhaps entries that never were. The new cluster has another id, so that the other members of the old one are
-//! refused.
+//! Two entries are appended to the survivor's log: a membership of it alone, and a bump of the
+//! revision. When it starts again it is its own quorum, elects itself, and commits all of its log:
+//! what was acknowledged and reached it, and perhaps entries that never were. The new cluster has
+//! another id, so that the other members of the old one are refused.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -23,7 +24,8 @@ use crate::state::applied::decode_applied;
 use crate::state::proposal::{self, ProposalIds};
 use crate::types::{Address, Commands, Entry, LeaderId, LogId, Membership, Payload, Vote, log_id};
 
-/// How far the revision is bumped: above every revision that the old cluster can have returned to clients.
+/// How far the revision is bumped: above every revision that the old cluster can have returned to
+/// clients.
 pub const REVISION_BUMP: Revision = 1_000_000_000;
 
 /// How many bytes of entries are read at a time.
@@ -40,8 +42,8 @@ pub struct Survivor {
     pub others: Vec<Member>,
     /// Term of the last entry of its log.
     pub last_term: u64,
-    /// How many entries its log has. Of several survivors, the one with the highest term, and then the most entries,
-    /// has lost the least.
+    /// How many entries its log has. Of several survivors, the one with the highest term, and then
+    /// the most entries, has lost the least.
     pub last_index: u64,
     /// How many entries it knows to be committed. Those after may have been acknowledged or not.
     pub committed_index: u64,
@@ -54,8 +56,8 @@ struct StoppedMember {
     _lock: raft_log::DataFolder,
     identity: Identity,
     log: LogDisk,
-    /// The last entry of the log, or the applied position if that is ahead: the member was killed while it installed a
-    /// snapshot.
+    /// The last entry of the log, or the applied position if that is ahead: the member was killed
+    /// while it installed a snapshot.
     last: LogId,
     applied: Option<LogId>,
     members: BTreeMap<u64, Address>,
@@ -72,7 +74,8 @@ pub async fn inspect(folder: &Path, keyring: Arc<dyn Keyring>) -> io::Result<Sur
     survivor(&stopped)
 }
 
-/// Makes a new cluster, with this id, of a stopped member. When it is interrupted it can be repeated.
+/// Makes a new cluster, with this id, of a stopped member. When it is interrupted it can be
+/// repeated.
 ///
 /// # Errors
 /// When the folder is in use, empty or damaged, or the disk refuses.
@@ -89,7 +92,8 @@ pub async fn recover(
         // Entries that are appended must follow the applied one.
         log.purge(applied).await?;
     }
-    // The new cluster id first: if this is interrupted afterwards, no member of the old cluster talks to this one.
+    // The new cluster id first: if this is interrupted afterwards, no member of the old cluster
+    // talks to this one.
     Identity { cluster: cluster_id.to_owned(), ..identity }.write(folder)?;
     let mut address = members.get(&id).cloned().unwrap_or_default();
     address.kind = MemberKind::Master;
@@ -110,7 +114,8 @@ pub async fn recover(
     let (done, written) = oneshot::channel();
     log.append(entries, move |result| drop(done.send(result)));
     written.await.map_err(|_| io::Error::other("the thread that writes the log is gone"))??;
-    // A fence keeps a member out of its old cluster. The operator has chosen its data for the new one.
+    // A fence keeps a member out of its old cluster. The operator has chosen its data for the new
+    // one.
     if fence::reason(folder)?.is_some() {
         fence::clear(folder)?;
     }

@@ -1,8 +1,9 @@
-//! Relocation: a member that is started with other addresses than the membership has reports them to the leader.
+//! Relocation: a member that is started with other addresses than the membership has reports them
+//! to the leader.
 //!
-//! The other members find it by themselves (`peer/discovery.rs`), but clients and joining members use the addresses in
-//! the membership. An address that was set since (`etcdctl member update`) stays as long as the member answers there:
-//! flags that are older do not undo it.
+//! The other members find it by themselves (`peer/discovery.rs`), but clients and joining members
+//! use the addresses in the membership. An address that was set since (`etcdctl member update`)
+//! stays as long as the member answers there: flags that are older do not undo it.
 
 use std::time::Duration;
 
@@ -14,13 +15,13 @@ use crate::members::admin::{AdminClient, AdminError};
 use crate::peer::convert;
 use crate::types::Address;
 
-/// How long one attempt may take, and how long until the next: the leader may be of an earlier build, which does not
-/// know the request.
+/// How long one attempt may take, and how long until the next: the leader may be of an earlier
+/// build, which does not know the request.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
-/// Reports the addresses that this member was started with, when the membership has others. Ends once a leader has
-/// answered.
+/// Reports the addresses that this member was started with, when the membership has others. Ends
+/// once a leader has answered.
 pub(crate) async fn announce(
     admin: AdminClient,
     started: Member,

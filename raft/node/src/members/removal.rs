@@ -1,4 +1,5 @@
-//! Removal of a member: it revokes the member's certificates, so that the machine stays out until it gets a token.
+//! Removal of a member: it revokes the member's certificates, so that the machine stays out until
+//! it gets a token.
 
 use raft_state::store::{MemberKind, ReadLevel};
 use raft_state::{ClusterMetadata, MetadataRecord, Revocation, RevocationKind};
@@ -10,7 +11,8 @@ use crate::members::admin::{AdminClient, AdminError};
 /// Why a member's certificate is not enough to join again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RejoinRefusal {
-    /// The member was removed, or another machine has taken its name. A token lets it join with the same certificate.
+    /// The member was removed, or another machine has taken its name. A token lets it join with the
+    /// same certificate.
     #[error(
         "{0} was removed from the cluster, or replaced: start it with --join and a token of `trireme cluster add`"
     )]
@@ -23,8 +25,8 @@ pub enum RejoinRefusal {
 }
 
 impl AdminClient {
-    /// Removes a member. The revocation is stored first, so that no crash leaves a removed member without one; it takes
-    /// effect when the id is retired.
+    /// Removes a member. The revocation is stored first, so that no crash leaves a removed member
+    /// without one; it takes effect when the id is retired.
     pub(crate) async fn remove(&self, id: u64, deadline: Instant) -> Result<(), AdminError> {
         // Simulated members have no certificates, and no wall clock.
         if self.peers.has_connections() {
@@ -52,14 +54,16 @@ impl AdminClient {
         stored.map(drop).map_err(|e| AdminError::DeadlineExceeded(e.to_string()))
     }
 
-    /// Why the holder of a member's certificate may not join at this peer address without a token; `None` when it may.
+    /// Why the holder of a member's certificate may not join at this peer address without a token;
+    /// `None` when it may.
     pub(crate) async fn rejoin_refusal(
         &self,
         certificate: &Certificate,
         peer_address: &str,
         deadline: Instant,
     ) -> Result<Option<RejoinRefusal>, AdminError> {
-        // The members first: the revocation of one that is leaving or gone is then in the state that is read.
+        // The members first: the revocation of one that is leaving or gone is then in the state
+        // that is read.
         let members = self.status(deadline).await?.members;
         let members = || {
             members
@@ -70,7 +74,8 @@ impl AdminClient {
         let name = &certificate.user;
         let removal =
             self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, name);
-        // `etcdctl member add` reserves an id for an address, which is an administrator's consent as a token is.
+        // `etcdctl member add` reserves an id for an address, which is an administrator's consent
+        // as a token is.
         let is_expected =
             members().any(|known| known.name.is_empty() && known.peer_address == peer_address);
         let stays = |removal: &Revocation| {

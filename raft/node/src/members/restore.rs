@@ -61,8 +61,9 @@ pub enum RestoreError {
     },
 }
 
-/// Makes the data folder of a first voter. All of them must get the same members and the same state: then the cluster
-/// begins as if each had installed the same snapshot. The folder appears complete or not at all. Blocks.
+/// Makes the data folder of a first voter. All of them must get the same members and the same
+/// state: then the cluster begins as if each had installed the same snapshot. The folder appears
+/// complete or not at all. Blocks.
 ///
 /// # Errors
 /// [`RestoreError`]. Then there is no folder.
@@ -78,7 +79,8 @@ pub fn restore(
 /// Writes one batch of the history of objects.
 type WriteHistory<'a> = &'a dyn Fn(HistoryDelta) -> io::Result<()>;
 
-/// Like [`restore`], with a history of objects. It may not fit in memory, so `history` writes it in batches.
+/// Like [`restore`], with a history of objects. It may not fit in memory, so `history` writes it in
+/// batches.
 ///
 /// # Errors
 /// Those of [`restore`], and of `history`. Then there is no folder.
@@ -116,8 +118,8 @@ pub fn restore_with_history(
     written
 }
 
-/// The birth of all data folders of this restore, see `docs/internals/admission.md`: their members know each other by it, and not
-/// one whose folder was emptied since.
+/// The birth of all data folders of this restore, see `docs/internals/admission.md`: their members
+/// know each other by it, and not one whose folder was emptied since.
 fn birth(hash: u128, members: &[Member]) -> u64 {
     let ids =
         members.iter().fold(hash, |mixed, member| mixed.rotate_left(7) ^ u128::from(member.id));

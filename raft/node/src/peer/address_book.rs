@@ -1,9 +1,10 @@
 //! The address book: where the other members listen, as far as this member knows.
 //!
-//! The replicated membership has their addresses, but without a quorum nobody can correct it: masters that all come
-//! back under other addresses would never find each other. So every source counts: the membership, the configured
-//! peers, what a member says of itself, the address that it connects from, and what others say of it. These are only
-//! candidates. An address is used once the member that answers there has the right id.
+//! The replicated membership has their addresses, but without a quorum nobody can correct it:
+//! masters that all come back under other addresses would never find each other. So every source
+//! counts: the membership, the configured peers, what a member says of itself, the address that it
+//! connects from, and what others say of it. These are only candidates. An address is used once the
+//! member that answers there has the right id.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -113,8 +114,8 @@ impl AddressBook {
         }
     }
 
-    /// Addresses where a member may listen: that of the membership, reported ones, and configured ones where no other
-    /// member is known to listen.
+    /// Addresses where a member may listen: that of the membership, reported ones, and configured
+    /// ones where no other member is known to listen.
     pub(crate) fn candidates(&self, member: u64) -> Vec<String> {
         let known = self.members.lock();
         let is_others = |address: &String| {
@@ -188,7 +189,8 @@ pub(crate) fn is_unspecified(address: &str) -> bool {
     address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
 }
 
-/// The address of a member that reports `own` and connects from `ip`: it may not know that it has moved.
+/// The address of a member that reports `own` and connects from `ip`: it may not know that it has
+/// moved.
 pub(crate) fn address_from(ip: IpAddr, own: &str) -> Option<String> {
     let port = own.rsplit_once(':')?.1.parse().ok()?;
     Some(SocketAddr::new(ip.to_canonical(), port).to_string())

@@ -35,7 +35,8 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 /// Interval between log messages about the same refusal of a peer.
 const REPEAT_REFUSAL_AFTER: Duration = Duration::from_secs(30);
 
-/// Requests of different purposes use connections of their own, so that a full one of one lane never delays another.
+/// Requests of different purposes use connections of their own, so that a full one of one lane
+/// never delays another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// Votes, heartbeats, read indexes: small and urgent.
@@ -59,14 +60,16 @@ pub(crate) struct Peers {
     channels: Mutex<Option<Channels>>,
     /// Notified when a connection that worked is gone.
     disconnected: Mutex<BTreeMap<(u64, Lane), Arc<Notify>>>,
-    /// The last index that each peer has stored of the log of this member's latest term as the leader.
+    /// The last index that each peer has stored of the log of this member's latest term as the
+    /// leader.
     replicated: Mutex<BTreeMap<u64, (LeaderId, Option<u64>)>>,
     pub(crate) timeouts: Arc<Timeouts>,
     pub(crate) followers: Followers,
     pub(crate) pause: Pause,
     pub(crate) stored_logs: StoredLogs,
     refusals: Mutex<BTreeMap<u64, (String, Instant)>>,
-    /// Where members listen. openraft's clients know only their addresses at the time when the clients were made.
+    /// Where members listen. openraft's clients know only their addresses at the time when the
+    /// clients were made.
     pub(crate) addresses: AddressBook,
 }
 
@@ -103,8 +106,8 @@ impl Peers {
         }
     }
 
-    /// A client of a peer. It connects on first use, and again whenever the connection broke. `hint` is the last known
-    /// address of the peer, which may have moved since.
+    /// A client of a peer. It connects on first use, and again whenever the connection broke.
+    /// `hint` is the last known address of the peer, which may have moved since.
     pub(crate) fn client(&self, peer: u64, hint: &str, lane: Lane) -> io::Result<Client> {
         let address = self.addresses.address(peer, hint);
         let mut channels = self.channels.lock();
@@ -140,8 +143,8 @@ impl Peers {
         }
     }
 
-    /// A client of the member that listens at an address, on a connection of its own. `peer` is the member that is
-    /// expected there, 0 when that is not known.
+    /// A client of the member that listens at an address, on a connection of its own. `peer` is the
+    /// member that is expected there, 0 when that is not known.
     pub(crate) fn client_at(&self, peer: u64, address: &str) -> io::Result<Client> {
         self.channel(peer, address, Lane::Control, None).map(client_of)
     }
@@ -151,7 +154,8 @@ impl Peers {
         self.disconnected.lock().entry((peer, lane)).or_default().clone()
     }
 
-    /// The members to which one of the permanent connections is down. `prewarm.rs` keeps trying those to voters.
+    /// The members to which one of the permanent connections is down. `prewarm.rs` keeps trying
+    /// those to voters.
     pub(crate) fn unreached(&self) -> Vec<u64> {
         let is_down = |channel: &PeerChannel| matches!(channel, PeerChannel::Tls(channel) if channel.is_down());
         let channels = self.channels.lock();
@@ -164,13 +168,14 @@ impl Peers {
         members
     }
 
-    /// Whether there are connections that can be opened in advance. The simulator's network has none.
+    /// Whether there are connections that can be opened in advance. The simulator's network has
+    /// none.
     pub(crate) fn has_connections(&self) -> bool {
         self.environment.is_none()
     }
 
-    /// Closes all connections. Requests that wait in them hold references to the log and to this object itself, which
-    /// would never be freed otherwise.
+    /// Closes all connections. Requests that wait in them hold references to the log and to this
+    /// object itself, which would never be freed otherwise.
     pub(crate) fn close(&self) {
         let channels = self.channels.lock().take();
         drop(channels);
@@ -258,7 +263,8 @@ impl Peers {
         }
     }
 
-    /// Whether the machine of a peer refuses connections: then its process is dead for sure. Silence proves nothing.
+    /// Whether the machine of a peer refuses connections: then its process is dead for sure.
+    /// Silence proves nothing.
     pub(crate) async fn is_refused(&self, peer: u64, hint: &str) -> bool {
         let address = &self.addresses.address(peer, hint);
         if let Some(environment) = &self.environment {

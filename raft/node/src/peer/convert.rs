@@ -216,7 +216,8 @@ pub(crate) fn append_result_from_pb(response: pb::AppendResponse) -> Result<Appe
     })
 }
 
-/// The report in an answer to a heartbeat. Releases up to 0.2 say only whether their disk is writing.
+/// The report in an answer to a heartbeat. Releases up to 0.2 say only whether their disk is
+/// writing.
 pub(crate) fn report_from_pb(response: &pb::AppendResponse) -> pb::FollowerReport {
     let is_writing = matches!(response.result, Some(pb::append_response::Result::Stored(it)) if it.received.is_some());
     response

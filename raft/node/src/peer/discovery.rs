@@ -13,15 +13,16 @@ use crate::peer::connections::{Lane, Peers};
 use crate::peer::headers::PROTOCOL_VERSION;
 use crate::peer::hello::{TIMEOUT, hello};
 
-/// Interval between searches for one member: at first, and at most. A member that has moved says so to all members that
-/// it reaches, so later searches are for members that reach nobody.
+/// Interval between searches for one member: at first, and at most. A member that has moved says so
+/// to all members that it reaches, so later searches are for members that reach nobody.
 const SEARCH_AGAIN: Duration = Duration::from_millis(100);
 const SEARCH_AGAIN_MAX: Duration = Duration::from_secs(3);
 
 /// An address, and why the member is not reached there.
 pub(crate) type Failure = (String, String);
 
-/// Says hello to a member on the connection of a lane, which opens that connection. Takes in what it reports of others.
+/// Says hello to a member on the connection of a lane, which opens that connection. Takes in what
+/// it reports of others.
 pub(crate) async fn send_hello(
     peers: &Peers,
     member: u64,
@@ -46,8 +47,8 @@ pub(crate) async fn send_hello(
     if answer.id == 0 && (!answer.begun || answer.has_lost_log) {
         return Err(fail("it has no usable data".to_owned()));
     }
-    // Earlier builds do not send their id. They are who the membership says, for they refuse messages to another
-    // member.
+    // Earlier builds do not send their id. They are who the membership says, for they refuse
+    // messages to another member.
     if answer.id == member || answer.id == 0 {
         Ok(())
     } else {
@@ -71,8 +72,8 @@ pub(crate) fn root_cause(status: &Status) -> String {
     cause.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }
 
-/// Says hello at all addresses where a member may listen. Of several at which it answers, that of the membership is
-/// taken.
+/// Says hello at all addresses where a member may listen. Of several at which it answers, that of
+/// the membership is taken.
 pub(crate) async fn search(peers: &Peers, member: u64) -> Result<(), Vec<Failure>> {
     // Other members may know its address.
     let others = peers.addresses.reached().into_iter().filter(|(other, _)| *other != member);
@@ -107,7 +108,8 @@ pub(crate) async fn search(peers: &Peers, member: u64) -> Result<(), Vec<Failure
     Err(failures)
 }
 
-/// Follows the address of a member that has no permanent connections, for as long as this member runs.
+/// Follows the address of a member that has no permanent connections, for as long as this member
+/// runs.
 pub(crate) async fn follow(peers: Arc<Peers>, member: u64) {
     let moved = peers.addresses.moved(member);
     loop {

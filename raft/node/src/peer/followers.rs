@@ -1,4 +1,5 @@
-//! What a leader learns from the answers to its heartbeats: round trips, gaps in links, and the followers' reports.
+//! What a leader learns from the answers to its heartbeats: round trips, gaps in links, and the
+//! followers' reports.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -111,7 +112,8 @@ impl Followers {
         Arc::strong_count(&self.snapshots) > 1
     }
 
-    /// Whether this member's own data may fill its links. Another leader would have to send the same.
+    /// Whether this member's own data may fill its links. Another leader would have to send the
+    /// same.
     pub(crate) fn is_sending_bulk(&self) -> bool {
         self.is_sending_snapshot()
             || self.bulk_sent.lock().is_some_and(|at| at.elapsed() < BULK_LASTS)

@@ -1,5 +1,5 @@
-//! The header of every peer message: protocol version, cluster, sender and addressee. A message with a wrong one is
-//! refused.
+//! The header of every peer message: protocol version, cluster, sender and addressee. A message
+//! with a wrong one is refused.
 
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ pub(crate) struct MessageHeaders {
 }
 
 impl MessageHeaders {
-    /// The headers of one call of a peer: the sender in each message must be the one in its certificate.
+    /// The headers of one call of a peer: the sender in each message must be the one in its
+    /// certificate.
     pub(crate) fn of_call<T>(&self, request: &Request<T>) -> Self {
         Self { caller: PeerIdentity::of(request), ..self.clone() }
     }
@@ -48,7 +49,8 @@ impl MessageHeaders {
         })
     }
 
-    /// Founders have the lowest ids, so this is a founder's birth if one of the two members is a founder.
+    /// Founders have the lowest ids, so this is a founder's birth if one of the two members is a
+    /// founder.
     pub(crate) fn founder_birth(&self, peer: u64) -> u64 {
         self.membership.read().get_node(&peer.min(self.id)).map_or(0, |founder| founder.birth)
     }

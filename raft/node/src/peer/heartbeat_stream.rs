@@ -1,7 +1,8 @@
 //! The stream of heartbeats to one follower.
 //!
-//! openraft sends a heartbeat only when the last one is answered, so one lost packet would silence the leader until TCP's timer runs
-//! out. An unanswered heartbeat is repeated here: the follower keeps hearing its leader, and TCP finds the loss in a round trip.
+//! openraft sends a heartbeat only when the last one is answered, so one lost packet would silence
+//! the leader until TCP's timer runs out. An unanswered heartbeat is repeated here: the follower
+//! keeps hearing its leader, and TCP finds the loss in a round trip.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -24,7 +25,8 @@ impl HeartbeatStream {
         Self(RequestStream::open(|requests| async move { client.append(requests).await }))
     }
 
-    /// Sends a heartbeat and waits for its answer. Answers to earlier ones are skipped, because this one may confirm a read.
+    /// Sends a heartbeat and waits for its answer. Answers to earlier ones are skipped, because
+    /// this one may confirm a read.
     pub(crate) async fn exchange(
         &mut self,
         peers: &Peers,

@@ -1,5 +1,5 @@
-//! The hello request, by which members find out who listens at an address. It needs no disk, and no member that has
-//! begun.
+//! The hello request, by which members find out who listens at an address. It needs no disk, and no
+//! member that has begun.
 
 use std::time::Duration;
 
@@ -9,11 +9,13 @@ use tonic::Status;
 use crate::peer::connections::Peers;
 use crate::peer::headers::PROTOCOL_VERSION;
 
-/// How long an answer may take: TCP, TLS and the call at a round trip of 300 ms, and one lost packet.
+/// How long an answer may take: TCP, TLS and the call at a round trip of 300 ms, and one lost
+/// packet.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Says hello to the member that listens at an address. `to` is its id, or 0 when that is not known.
-/// `entries` is the number of entries in this member's log, when it asks whether it had more, and else 0.
+/// Says hello to the member that listens at an address. `to` is its id, or 0 when that is not
+/// known. `entries` is the number of entries in this member's log, when it asks whether it had
+/// more, and else 0.
 pub(crate) async fn hello(
     peers: &Peers,
     entries: u64,

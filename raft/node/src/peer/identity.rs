@@ -9,16 +9,16 @@ use crate::certificates::certificate::{Certificate, MASTERS_GROUP, REPLICAS_GROU
 use crate::certificates::guard::Validity;
 use crate::certificates::revocations::Revocations;
 
-/// The other end of a connection to the peer port: an extension of its requests. Those of the simulator and of an
-/// external transport have none.
+/// The other end of a connection to the peer port: an extension of its requests. Those of the
+/// simulator and of an external transport have none.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerIdentity {
     pub(crate) ip: Option<IpAddr>,
     /// TLS has verified that the cluster's CA issued it.
     pub(crate) certificate: Arc<Certificate>,
     pub(crate) validity: Validity,
-    /// Whether the certificate's name says which member it is. It does not where masters share one certificate, or were
-    /// started under other names than their certificates have.
+    /// Whether the certificate's name says which member it is. It does not where masters share one
+    /// certificate, or were started under other names than their certificates have.
     pub(crate) is_named: bool,
 }
 

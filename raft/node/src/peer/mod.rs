@@ -1,4 +1,5 @@
-//! The client side of the peer protocol: how this member reaches the others, and what it knows of them.
+//! The client side of the peer protocol: how this member reaches the others, and what it knows of
+//! them.
 
 use std::sync::Arc;
 

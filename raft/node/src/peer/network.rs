@@ -1,4 +1,5 @@
-//! openraft's network: votes, log entries, heartbeats and snapshots on their way to the other members.
+//! openraft's network: votes, log entries, heartbeats and snapshots on their way to the other
+//! members.
 
 use std::future::Future;
 use std::sync::atomic::Ordering;
@@ -153,8 +154,9 @@ impl PeerNetwork {
         }
     }
 
-    /// Checks an answer to this leader. A peer that has lost entries has also forgotten its vote. openraft would take that for a bug
-    /// of its own, and panic. Here the peer counts as unreachable until it rejoins as a new member.
+    /// Checks an answer to this leader. A peer that has lost entries has also forgotten its vote.
+    /// openraft would take that for a bug of its own, and panic. Here the peer counts as
+    /// unreachable until it rejoins as a new member.
     fn take_answer(&self, answer: pb::AppendResponse, leader: LeaderId) -> AppendResult {
         self.check(answer.header.as_ref())?;
         let result = convert::append_result_from_pb(answer).map_err(|s| self.unreachable(&s))?;
@@ -186,7 +188,8 @@ impl PeerNetwork {
         let call = async {
             if is_pre_vote { client.pre_vote(request).await } else { client.vote(request).await }
         };
-        // Pre-votes are repeated, and would pile up at a stopped process. A vote takes as long as the voter's disk.
+        // Pre-votes are repeated, and would pile up at a stopped process. A vote takes as long as
+        // the voter's disk.
         let response = timeout(if is_pre_vote { CALL_TIMEOUT } else { Duration::MAX }, call).await;
         let response = response.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer")));
         let response = response.map_err(|s| self.unreachable(&s))?.into_inner();
@@ -207,8 +210,8 @@ impl PeerNetwork {
     }
 }
 
-/// How long replication waits for a peer that cannot be reached: so short that a restarted one gets entries soon, so
-/// long that a dead one costs nothing.
+/// How long replication waits for a peer that cannot be reached: so short that a restarted one gets
+/// entries soon, so long that a dead one costs nothing.
 fn backoff() -> impl Iterator<Item = Duration> + Send {
     [5, 10, 20, 40].into_iter().chain(std::iter::repeat(80)).map(Duration::from_millis)
 }
@@ -330,8 +333,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
             if sent.is_ok() {
                 retained.drop_later();
             }
-            // `Unreachable` in any case, which openraft tries again: other errors would end the Raft core, while this
-            // member may still be needed.
+            // `Unreachable` in any case, which openraft tries again: other errors would end the
+            // Raft core, while this member may still be needed.
             sent.map_err(|_| {
                 StreamingError::Unreachable(Unreachable::from_string(
                     "the snapshot transfer failed",

@@ -6,7 +6,8 @@ use futures::{Stream, StreamExt};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// A member that gave way does not take leadership back for this long: its fault may not show while it follows.
+/// A member that gave way does not take leadership back for this long: its fault may not show while
+/// it follows.
 const DECLINE_FOR: Duration = Duration::from_secs(60);
 
 /// The reasons for which this member, as the leader, sends less.
@@ -15,9 +16,11 @@ pub(crate) struct Pause(watch::Sender<Reasons>);
 
 #[derive(Default)]
 struct Reasons {
-    /// Nothing is sent: an entry, like a heartbeat, keeps its receiver from voting for another leader.
+    /// Nothing is sent: an entry, like a heartbeat, keeps its receiver from voting for another
+    /// leader.
     election: bool,
-    /// No entries are sent: one that reached the successor's neighbours first would cost it their votes.
+    /// No entries are sent: one that reached the successor's neighbours first would cost it their
+    /// votes.
     hand_over: bool,
     /// When this member last gave way because of a fault, or to stop.
     gave_way: Option<Instant>,

@@ -1,7 +1,8 @@
 //! Prewarming: connections to all voters are open before they are needed.
 //!
-//! On a slow network a new leader would otherwise spend several round trips on handshakes before it sends its first
-//! entry, and its followers as many before they forward to it. By then they would have taken it for dead.
+//! On a slow network a new leader would otherwise spend several round trips on handshakes before it
+//! sends its first entry, and its followers as many before they forward to it. By then they would
+//! have taken it for dead.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,8 +21,8 @@ const LANES: [Lane; 2] = [Lane::Replication, Lane::Forward];
 /// Interval between attempts to reach a peer.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
-/// Keeps connections to every voter open, for as long as this member runs. A broken one is opened again at once, and a
-/// voter that is not reached is searched at other addresses.
+/// Keeps connections to every voter open, for as long as this member runs. A broken one is opened
+/// again at once, and a voter that is not reached is searched at other addresses.
 pub(crate) async fn keep_connected(peers: Arc<Peers>, mut status: watch::Receiver<StoreStatus>) {
     let mut known: Vec<Member> = Vec::new();
     let mut held: BTreeMap<u64, (bool, JoinSet<()>)> = BTreeMap::new();

@@ -1,5 +1,5 @@
-//! A stream of requests that are answered in their order. Requests that are sent many times a second share one, for
-//! opening a call costs several times as much as a message on an open stream.
+//! A stream of requests that are answered in their order. Requests that are sent many times a
+//! second share one, for opening a call costs several times as much as a message on an open stream.
 
 use std::future::Future;
 
@@ -10,8 +10,8 @@ use tonic::{Response, Status, Streaming};
 /// How many requests may be unanswered before the stream counts as stuck.
 const UNANSWERED_MAX: usize = 64;
 
-/// A stream of requests `Q` and their answers `A`. The caller may stop waiting for an answer, also before the peer has
-/// accepted the stream. After an error the stream must be dropped.
+/// A stream of requests `Q` and their answers `A`. The caller may stop waiting for an answer, also
+/// before the peer has accepted the stream. After an error the stream must be dropped.
 pub(crate) struct RequestStream<Q, A> {
     requests: mpsc::UnboundedSender<Q>,
     answers: Answers<A>,
@@ -29,8 +29,8 @@ fn ended() -> Status {
 }
 
 impl<Q, A: Send + 'static> RequestStream<Q, A> {
-    /// Opens a stream by a call that takes the requests. It does not wait for the peer to accept the stream, which
-    /// would take a round trip.
+    /// Opens a stream by a call that takes the requests. It does not wait for the peer to accept
+    /// the stream, which would take a round trip.
     pub(crate) fn open<F>(call: impl FnOnce(UnboundedReceiverStream<Q>) -> F) -> Self
     where
         F: Future<Output = Result<Response<Streaming<A>>, Status>> + Send + 'static,

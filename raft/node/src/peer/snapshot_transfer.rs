@@ -1,4 +1,5 @@
-//! Snapshot transfer: the files of a checkpoint, in chunks with checksums, resumed where an earlier transfer broke off.
+//! Snapshot transfer: the files of a checkpoint, in chunks with checksums, resumed where an earlier
+//! transfer broke off.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -64,8 +65,8 @@ pub(crate) async fn send(
 ) -> Result<SnapshotResponse<TypeConfig>, TransferError> {
     let checkpoint = snapshot.snapshot;
     let leader = Some(convert::vote_to_pb(&vote));
-    // Checksums need all of the snapshot read, so an empty offer first asks whether the peer takes one. A peer of any release that
-    // does answers that the offer is invalid.
+    // Checksums need all of the snapshot read, so an empty offer first asks whether the peer takes
+    // one. A peer of any release that does answers that the offer is invalid.
     let empty = pb::SnapshotOffer { header: header.clone(), leader, meta: None };
     if let Err(status) = client.offer_snapshot(empty).await
         && status.code() != Code::InvalidArgument
@@ -207,8 +208,8 @@ fn digest(path: &Path) -> io::Result<(u64, u32)> {
 /// Receives snapshots, one at a time.
 #[derive(Clone)]
 pub(crate) struct SnapshotReceiver {
-    /// The folder for partial and complete snapshots. Each complete one gets a folder of its own: the users of an
-    /// earlier one, and who removes it, know it by its path.
+    /// The folder for partial and complete snapshots. Each complete one gets a folder of its own:
+    /// the users of an earlier one, and who removes it, know it by its path.
     folder: PathBuf,
     /// How many snapshots are complete so far.
     completed: Arc<AtomicU64>,
@@ -263,8 +264,8 @@ impl SnapshotReceiver {
                 file.name
             )));
         }
-        // There is one leader, and it sends one snapshot at a time. So an earlier transfer is dead, even if its
-        // connection has not noticed yet.
+        // There is one leader, and it sends one snapshot at a time. So an earlier transfer is dead,
+        // even if its connection has not noticed yet.
         self.offers.send_modify(|count| *count += 1);
         let mut offered = self.offered.lock().await;
         let folder = self.partial();

@@ -1,7 +1,9 @@
-//! How many log entries each member is known to have stored, by which a disk that went back in time is found out.
+//! How many log entries each member is known to have stored, by which a disk that went back in time
+//! is found out.
 //!
-//! The leader knows, and tells all members in every consistency check. Only committed entries count, for those never
-//! leave a log. It is kept in memory, and so nobody knows after a restart of all members.
+//! The leader knows, and tells all members in every consistency check. Only committed entries
+//! count, for those never leave a log. It is kept in memory, and so nobody knows after a restart of
+//! all members.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -22,8 +22,9 @@ use crate::propose::window::Window;
 use crate::state::pending_proposals::PendingProposals;
 use crate::types::{Commands, RaftMetrics, is_quorum};
 
-/// The [`Window`] of uncommitted entries. Other proposals gather meanwhile for the next entry: with one in
-/// flight, a proposal waits for up to two round trips; with many, batches are small and fsyncs frequent.
+/// The [`Window`] of uncommitted entries. Other proposals gather meanwhile for the next entry: with
+/// one in flight, a proposal waits for up to two round trips; with many, batches are small and
+/// fsyncs frequent.
 const ENTRIES_IN_FLIGHT: usize = 3;
 
 /// A proposal that waits for the next log entry.
@@ -88,8 +89,8 @@ impl ResultSender {
     }
 }
 
-/// Proposes what is queued, many proposals at a time, for as long as the sender lives. On a member that does not lead,
-/// every result is [`LogResult::NotLogged`].
+/// Proposes what is queued, many proposals at a time, for as long as the sender lives. On a member
+/// that does not lead, every result is [`LogResult::NotLogged`].
 pub(crate) async fn run(
     context: Context,
     mut queue: mpsc::UnboundedReceiver<QueuedProposal>,
@@ -108,7 +109,8 @@ pub(crate) async fn run(
         let Some(first) = first else { return };
         let Some(mut slot) = window.reserve().await else { return };
         backlog.wait_for_room().await;
-        // openraft refuses writes until a quorum has answered, and followers would send theirs again and again.
+        // openraft refuses writes until a quorum has answered, and followers would send theirs
+        // again and again.
         if awaits_quorum(&progress.borrow_watched(), write_lease) {
             drop(progress.wait_until(|now| !awaits_quorum(now, write_lease)).await);
         }
@@ -174,7 +176,8 @@ fn awaits_quorum(now: &RaftMetrics, lease: Duration) -> bool {
         && !is_quorum(&now.membership_config, |id| *id == now.id)
 }
 
-/// The span from the proposal of an entry to its commit, for one of the proposals that share the entry.
+/// The span from the proposal of an entry to its commit, for one of the proposals that share the
+/// entry.
 fn commit_span(parent: raft_trace::SpanContext, proposals: usize) -> Span {
     let mut span = Span::child_of(parent, "commit");
     span.set_attribute("trireme.proposals", proposals as u64);

@@ -1,7 +1,9 @@
-//! A limit on the bytes that one member's proposals make every member hold, from the leader's queue until they are applied.
+//! A limit on the bytes that one member's proposals make every member hold, from the leader's queue
+//! until they are applied.
 //!
-//! The size of a log entry does not bound that. A deletion of an object is a short command, but its event and its history copy the
-//! whole value, and so does a put that keeps its value. So a proposal counts the values that it replaces too.
+//! The size of a log entry does not bound that. A deletion of an object is a short command, but its
+//! event and its history copy the whole value, and so does a put that keeps its value. So a
+//! proposal counts the values that it replaces too.
 
 use std::time::Instant;
 
@@ -12,14 +14,16 @@ use raft_state::txn::{Op, Txn};
 use raft_state::{Action, Command, Expect, ObjectCommand, Payload, Snapshot};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// The window is one part in this many of the smallest voter's memory: apply makes about four copies, for each of three members.
+/// The window is one part in this many of the smallest voter's memory: apply makes about four
+/// copies, for each of three members.
 const MEMORY_SHARE: usize = 128;
 
-/// The window in a store that is a tenth from its budget, as a part of that: what three members have in flight when the store
-/// becomes full stays within the twentieth above it.
+/// The window in a store that is a tenth from its budget, as a part of that: what three members
+/// have in flight when the store becomes full stays within the twentieth above it.
 const BUDGET_SHARE: u64 = 64;
 
-/// Proposals of this size never wait here, so that Leases are renewed beside large writes. The requests in flight bound them.
+/// Proposals of this size never wait here, so that Leases are renewed beside large writes. The
+/// requests in flight bound them.
 const SMALL_BYTES: usize = 2 << 10;
 
 /// The window's size changes with the memory, so it is divided into a fixed number of permits.
@@ -32,7 +36,8 @@ impl ByteWindow {
         Self(Semaphore::new(PERMITS))
     }
 
-    /// Waits for room, in the order of arrival. A proposal that is larger than the window has it alone.
+    /// Waits for room, in the order of arrival. A proposal that is larger than the window has it
+    /// alone.
     pub(crate) async fn enter(
         &self,
         bytes: usize,
@@ -69,7 +74,8 @@ pub(crate) fn copied_bytes(command: &Command, state: &Snapshot) -> usize {
     }
 }
 
-/// What the large objects of a command add to the store beside their JSON, which can be many times that.
+/// What the large objects of a command add to the store beside their JSON, which can be many times
+/// that.
 pub(crate) fn derived_bytes_of(command: &Command) -> usize {
     /// Usual objects are not scanned.
     const SCANNED_BYTES_MIN: usize = 8 << 10;

@@ -16,12 +16,12 @@ use crate::propose::window::{Slot, Window};
 use crate::state::pending_proposals::PendingProposals;
 
 /// The [`Window`] of unanswered messages. Other proposals gather meanwhile for the next message, as
-/// they do at the leader for the next entry: a message costs far more than one more proposal in it. With fewer, the leader would
-/// [wait](super::pacing) for proposals that are held here.
+/// they do at the leader for the next entry: a message costs far more than one more proposal in it.
+/// With fewer, the leader would [wait](super::pacing) for proposals that are held here.
 const MESSAGES_IN_FLIGHT: usize = 8;
 
-/// Proposals and bytes in a message, at most. The last one may exceed the bytes. The leader replicates nothing of a
-/// message until all of it has arrived.
+/// Proposals and bytes in a message, at most. The last one may exceed the bytes. The leader
+/// replicates nothing of a message until all of it has arrived.
 const MESSAGE_PROPOSALS: usize = 256;
 const MESSAGE_BYTES: usize = 256 << 10;
 
@@ -33,7 +33,8 @@ pub(crate) struct Forwarder {
 }
 
 struct Unanswered {
-    /// Proposals without a result, each with the number of the last message that carried it; 0 while it waits.
+    /// Proposals without a result, each with the number of the last message that carried it; 0
+    /// while it waits.
     tickets: BTreeMap<u64, u64>,
     /// Messages by number, each with how many of its proposals have no result.
     messages: BTreeMap<u64, (usize, Slot)>,
@@ -80,7 +81,8 @@ impl Unanswered {
 }
 
 impl Forwarder {
-    /// Opens a stream. Each proposal that is sent on it gets a result on `results`, also when the stream breaks.
+    /// Opens a stream. Each proposal that is sent on it gets a result on `results`, also when the
+    /// stream breaks.
     pub(crate) fn start(
         peers: Arc<Peers>,
         leader: u64,

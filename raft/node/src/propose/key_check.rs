@@ -1,7 +1,7 @@
 //! The key check: before its first encrypted write, a member asks whether a quorum can decrypt it.
 //!
-//! A member stops at an entry that it cannot decrypt. Without this check, one master with a wrong `secrets.key` would stop all
-//! others. One success is enough, because a process keeps its keys.
+//! A member stops at an entry that it cannot decrypt. Without this check, one master with a wrong
+//! `secrets.key` would stop all others. One success is enough, because a process keeps its keys.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,6 +1,8 @@
-//! Drawing the cluster's lineage: the first leader after a founding, restore, recovery, conversion or upgrade does it.
+//! Drawing the cluster's lineage: the first leader after a founding, restore, recovery, conversion
+//! or upgrade does it.
 //!
-//! A restore or a conversion cannot draw it, because it runs on each member and must give all of them the same state.
+//! A restore or a conversion cannot draw it, because it runs on each member and must give all of
+//! them the same state.
 
 use std::time::Duration;
 
@@ -13,7 +15,8 @@ use crate::log::payload;
 use crate::state::proposal::{self, ProposalIds};
 use crate::types::{Commands, RaftMetrics};
 
-/// All leaders propose under this boot id, numbered by generation. So the retry window lets only the first draw take effect.
+/// All leaders propose under this boot id, numbered by generation. So the retry window lets only
+/// the first draw take effect.
 const SHARED_BOOT_ID: u64 = u64::from_be_bytes(*b"lineage\0");
 /// The pause after an attempt, in which a deposed leader learns that it is. Nodes wait meanwhile.
 const RETRY_AFTER: Duration = Duration::from_millis(50);

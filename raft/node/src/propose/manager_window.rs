@@ -1,4 +1,5 @@
-//! A bound on the proposals of controllers and scheduler: a client's write waits behind all that are on their way.
+//! A bound on the proposals of controllers and scheduler: a client's write waits behind all that
+//! are on their way.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -12,7 +13,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 const PROPOSALS_ALONE: u32 = 256;
 /// Beside clients: enough to share the cost of a log entry, and applied within a few milliseconds.
 const PROPOSALS_BESIDE_CLIENTS: u32 = 32;
-/// The window grows by one proposal for each such time that a commit spends on links and disks, where proposals delay nobody.
+/// The window grows by one proposal for each such time that a commit spends on links and disks,
+/// where proposals delay nobody.
 const APPLY_TIME: Duration = Duration::from_micros(50);
 /// A proposal takes more of these places when the window is narrower.
 const PLACES: u32 = 1 << 20;
@@ -46,7 +48,8 @@ impl ManagerWindow {
         self.clients.lock().partition_point(|at| now - *at < ALONE_AFTER) as u32
     }
 
-    /// Waits for a place, if the commands are the manager's: those carry its epoch. `commit_time` is a round trip and a sync.
+    /// Waits for a place, if the commands are the manager's: those carry its epoch. `commit_time`
+    /// is a round trip and a sync.
     pub(crate) async fn enter(
         &self,
         commands: &[Command],

@@ -1,7 +1,8 @@
 //! Proposals: the way of a client's commands into the log.
 //!
-//! The member that took a proposal keeps it until its outcome is applied there (`state/pending_proposals.rs`). The
-//! router takes it to the leader, where group commit puts all that waits into one log entry.
+//! The member that took a proposal keeps it until its outcome is applied there
+//! (`state/pending_proposals.rs`). The router takes it to the leader, where group commit puts all
+//! that waits into one log entry.
 
 use std::sync::Arc;
 
@@ -24,8 +25,8 @@ pub(crate) mod pacing;
 pub(crate) mod router;
 mod window;
 
-/// Makes the router of this member's proposals, and the queue for new ones. `batch` takes those that are proposed while
-/// it leads.
+/// Makes the router of this member's proposals, and the queue for new ones. `batch` takes those
+/// that are proposed while it leads.
 pub(crate) fn router(
     context: &Context,
     pending: Arc<PendingProposals>,

@@ -1,7 +1,8 @@
 //! Batch pacing: a log entry waits a moment for the proposals that are on their way to it.
 //!
-//! An entry costs every member about as much for one proposal as for a hundred. Busy clients write again as soon as they have their
-//! answer. So an entry begins when nearly as many proposals wait as were here at one time since the last entry, or when no more come.
+//! An entry costs every member about as much for one proposal as for a hundred. Busy clients write
+//! again as soon as they have their answer. So an entry begins when nearly as many proposals wait
+//! as were here at one time since the last entry, or when no more come.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,14 +13,16 @@ use tokio::time::{Instant, timeout_at};
 
 use super::window::LONG_ROUND_TRIP;
 
-/// Entries are at most this far apart for each expected proposal: about its processor time, with the client's.
+/// Entries are at most this far apart for each expected proposal: about its processor time, with
+/// the client's.
 const INTERVAL_FOR_EACH: Duration = Duration::from_micros(500);
 
 /// The longest interval between entries, and so the most that pacing adds to a write.
 const INTERVAL_MAX: Duration = Duration::from_millis(20);
 
-/// No more proposals are coming after a pause of this length: about two time slices of a busy processor. With one, entries of
-/// creates are a third smaller. With three, puts wait while processors are idle.
+/// No more proposals are coming after a pause of this length: about two time slices of a busy
+/// processor. With one, entries of creates are a third smaller. With three, puts wait while
+/// processors are idle.
 const PAUSE_MAX: Duration = Duration::from_millis(6);
 
 /// One in this many proposals is not waited for: the last ones keep only one processor busy.
@@ -28,8 +31,9 @@ const LATE_ONE_IN: usize = 8;
 /// On a long link, pacing adds at most this fraction of a round trip.
 const ENTRIES_PER_ROUND_TRIP: u32 = 16;
 
-/// The longest interval between entries, given the number of clients' recent proposals. Proposals on a long link do not return soon,
-/// and a few clients must not wait for a full batch of the manager.
+/// The longest interval between entries, given the number of clients' recent proposals. Proposals
+/// on a long link do not return soon, and a few clients must not wait for a full batch of the
+/// manager.
 pub(crate) fn longest_interval(round_trip: Duration, recent_clients: u32) -> Duration {
     let interval = match recent_clients {
         _ if round_trip >= LONG_ROUND_TRIP => round_trip / ENTRIES_PER_ROUND_TRIP,
@@ -42,7 +46,8 @@ pub(crate) fn longest_interval(round_trip: Duration, recent_clients: u32) -> Dur
 /// Decides when the next entry may begin.
 #[derive(Default)]
 pub(crate) struct BatchPacing {
-    /// When the last entry began, if it had several proposals. Those that come alone probably depend on each other.
+    /// When the last entry began, if it had several proposals. Those that come alone probably
+    /// depend on each other.
     last: Option<Instant>,
     /// The proposals of all entries that are not committed.
     under_way: Arc<AtomicUsize>,
@@ -63,7 +68,8 @@ impl Drop for Round {
 }
 
 impl BatchPacing {
-    /// One more proposal for an entry that has `waiting` of them; `None` when the entry is to begin.
+    /// One more proposal for an entry that has `waiting` of them; `None` when the entry is to
+    /// begin.
     pub(crate) async fn next<T>(
         &mut self,
         queue: &mut mpsc::UnboundedReceiver<T>,

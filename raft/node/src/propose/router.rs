@@ -1,5 +1,5 @@
-//! The router of this member's proposals: to its own batches while it leads, else to the leader, again and again until
-//! they are applied here or nobody waits for them any longer.
+//! The router of this member's proposals: to its own batches while it leads, else to the leader,
+//! again and again until they are applied here or nobody waits for them any longer.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,8 +22,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(5);
 /// Takes new proposals that are pending, by their first sequence number.
 pub(crate) type ProposalQueue = BurstSender<u64>;
 
-/// Routes new proposals, and those that were refused. A proposal is sent again only when its last attempt has ended or the
-/// leader has changed. Its ids make sure that it is applied once.
+/// Routes new proposals, and those that were refused. A proposal is sent again only when its last
+/// attempt has ended or the leader has changed. Its ids make sure that it is applied once.
 pub(crate) struct Router {
     id: u64,
     pending: Arc<PendingProposals>,
@@ -72,7 +72,8 @@ impl Router {
         let mut new = Vec::new();
         loop {
             tokio::select! {
-                // In this order, so that new proposals, of which there may always be some, do not delay the rest.
+                // In this order, so that new proposals, of which there may always be some, do not
+                // delay the rest.
                 biased;
                 changed = self.leader.changed() => {
                     if changed.is_err() {
@@ -81,7 +82,8 @@ impl Router {
                     route = self.route();
                     self.send_all(&mut route);
                 }
-                // A snapshot has replaced entries. The proposals in them get their outcomes when they are sent again.
+                // A snapshot has replaced entries. The proposals in them get their outcomes when
+                // they are sent again.
                 () = self.pending.skipped() => self.send_all(&mut route),
                 Some((first, result)) = self.results.recv() => {
                     if result != LogResult::Committed && self.pending.encoded(first).is_some() {
@@ -113,7 +115,8 @@ impl Router {
         }
     }
 
-    /// A new route to the current leader. All proposals must be sent on it: the results of the last route are dropped.
+    /// A new route to the current leader. All proposals must be sent on it: the results of the last
+    /// route are dropped.
     fn route(&mut self) -> Route {
         (self.result_sender, self.results) = mpsc::unbounded_channel();
         self.refused.clear();

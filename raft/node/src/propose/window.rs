@@ -1,5 +1,5 @@
-//! A limit on the batches in flight. Near peers get few, so that proposals gather meanwhile. On a long link those few would make
-//! proposals wait for a round trip, so there only their bytes count.
+//! A limit on the batches in flight. Near peers get few, so that proposals gather meanwhile. On a
+//! long link those few would make proposals wait for a round trip, so there only their bytes count.
 
 use std::sync::Arc;
 use std::time::Duration;

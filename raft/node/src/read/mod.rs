@@ -1,4 +1,5 @@
-//! Linearizable reads: ReadIndex (Raft thesis, 6.4), and whether this member is ready to serve them.
+//! Linearizable reads: ReadIndex (Raft thesis, 6.4), and whether this member is ready to serve
+//! them.
 
 use std::sync::Arc;
 

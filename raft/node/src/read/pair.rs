@@ -1,9 +1,11 @@
-//! Reads that two members confirm between them: among three voters, the leader and any one other are a quorum.
+//! Reads that two members confirm between them: among three voters, the leader and any one other
+//! are a quorum.
 //!
-//! A read is linearizable at the leader's commit index if no later leader was elected before it began. A later leader
-//! needs the vote of one of the pair, and votes only rise. So it is enough that each of the two, at some moment after
-//! the read began, still has its vote for this leader. No clock is involved. A follower sends its vote along with its
-//! request; the leader asks one follower for it.
+//! A read is linearizable at the leader's commit index if no later leader was elected before it
+//! began. A later leader needs the vote of one of the pair, and votes only rise. So it is enough
+//! that each of the two, at some moment after the read began, still has its vote for this leader.
+//! No clock is involved. A follower sends its vote along with its request; the leader asks one
+//! follower for it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +22,8 @@ use crate::types::{LeaderId, StoredMembership, Vote};
 #[derive(Clone)]
 pub(crate) struct Standing {
     pub(crate) vote: Vote,
-    /// Its commit index, if it leads and has committed an entry of its own: before that the index may be too low.
+    /// Its commit index, if it leads and has committed an entry of its own: before that the index
+    /// may be too low.
     pub(crate) index: Option<u64>,
     /// With an index, the voters of which each is a quorum together with this member.
     pub(crate) partners: Vec<u64>,
@@ -29,8 +32,8 @@ pub(crate) struct Standing {
 
 /// The source of this member's standing.
 ///
-/// A standing is kept until the next write to the log begins. No other member learns of a vote or an entry before that, and a
-/// leader's index is kept only when all of its log is committed.
+/// A standing is kept until the next write to the log begins. No other member learns of a vote or
+/// an entry before that, and a leader's index is kept only when all of its log is committed.
 #[derive(Clone)]
 pub(crate) struct Standings {
     raft: Raft,
@@ -85,7 +88,8 @@ impl Standing {
         self.vote.leader_id == leader || planted!(PartnerVoteIgnored)
     }
 
-    /// As the leader: the index for the reads of a follower whose vote was for `leader` after they began.
+    /// As the leader: the index for the reads of a follower whose vote was for `leader` after they
+    /// began.
     pub(crate) fn index_for(&self, follower: u64, leader: LeaderId) -> Option<u64> {
         self.index.filter(|_| self.follows(leader) && self.partners.contains(&follower))
     }

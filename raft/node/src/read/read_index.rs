@@ -1,4 +1,5 @@
-//! ReadIndex: the log index that a linearizable read must wait for, confirmed by a quorum, for many reads at a time.
+//! ReadIndex: the log index that a linearizable read must wait for, confirmed by a quorum, for many
+//! reads at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -50,8 +51,8 @@ impl ReadIndexQueue {
         (Self { queue }, reads)
     }
 
-    /// Requests the index that a read which begins now must see applied. The sender is dropped when this member stops,
-    /// or, with `leader_only`, when it does not lead.
+    /// Requests the index that a read which begins now must see applied. The sender is dropped when
+    /// this member stops, or, with `leader_only`, when it does not lead.
     pub(crate) async fn request(
         &self,
         leader_only: bool,
@@ -63,8 +64,8 @@ impl ReadIndexQueue {
     }
 }
 
-/// Confirms read indexes, one round after the other. Reads that arrive during a round share the next one, for a round
-/// may serve only reads that began before it.
+/// Confirms read indexes, one round after the other. Reads that arrive during a round share the
+/// next one, for a round may serve only reads that began before it.
 pub(crate) struct ReadIndexConfirmer {
     pub(crate) gate: Arc<Gate>,
     pub(crate) raft: Raft,
@@ -140,7 +141,8 @@ impl ReadIndexConfirmer {
             let started = Instant::now();
             let mut change = self.leader.clone();
             let confirmation = self.round(&mut requests, &view);
-            // An answer of a leader that was deposed meanwhile still counts, but none is waited for.
+            // An answer of a leader that was deposed meanwhile still counts, but none is waited
+            // for.
             let confirmed = tokio::select! {
                 biased;
                 confirmed = tokio::time::timeout(CALL_TIMEOUT, confirmation) => confirmed.ok().flatten(),
@@ -185,8 +187,8 @@ impl ReadIndexConfirmer {
         }
     }
 
-    /// As the leader: one partner confirms, or where there is none, any quorum. Heartbeats are the fallback, because
-    /// each waits for the answer to the one before.
+    /// As the leader: one partner confirms, or where there is none, any quorum. Heartbeats are the
+    /// fallback, because each waits for the answer to the one before.
     async fn confirm(&self, requests: &mut PeerRequests) -> Option<u64> {
         if self.peers.pause.is_silent() {
             return None;

@@ -1,5 +1,5 @@
-//! Repair of a member whose disk is damaged or went back in time: it steps down, and is rebuilt from its peers under a
-//! new id.
+//! Repair of a member whose disk is damaged or went back in time: it steps down, and is rebuilt
+//! from its peers under a new id.
 
 use tokio::sync::mpsc;
 

@@ -1,8 +1,8 @@
-//! Rebuild: a fenced member rejoins under a new id, as one with an empty data folder does, and gets its state from its
-//! peers.
+//! Rebuild: a fenced member rejoins under a new id, as one with an empty data folder does, and gets
+//! its state from its peers.
 //!
-//! Its old data are moved aside only after it has joined. While it cannot (no quorum is left, or it is the only member)
-//! they stay where they are, for people to look at.
+//! Its old data are moved aside only after it has joined. While it cannot (no quorum is left, or it
+//! is the only member) they stay where they are, for people to look at.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -18,7 +18,8 @@ use crate::types::LogId;
 /// The files and folders with a member's data, in its data folder.
 const DATA: [&str; 5] = ["log", "state", "snapshots", "incoming", "identity"];
 
-/// The folder, in the data folder, that they are moved to. The next rebuild overwrites it; people may remove it.
+/// The folder, in the data folder, that they are moved to. The next rebuild overwrites it; people
+/// may remove it.
 const ASIDE: &str = "damaged";
 
 /// Why a data folder is not opened.
@@ -45,8 +46,8 @@ impl From<Error> for OpenError {
     }
 }
 
-/// Checks that log and state belong together: the log must begin no later than after the applied position, and a member
-/// that has applied entries must have a vote.
+/// Checks that log and state belong together: the log must begin no later than after the applied
+/// position, and a member that has applied entries must have a vote.
 pub(crate) fn check_log_and_state(log: &LogDisk, applied: Option<LogId>) -> Result<(), Error> {
     let index = |id: Option<LogId>| id.map(|id| id.index);
     let (purged, applied) = (index(log.range().0), index(applied));
@@ -116,8 +117,8 @@ impl FencedFolder {
     }
 }
 
-/// Moves the old data aside. It can be repeated after an interruption: the marker of the fence is there until all is
-/// done.
+/// Moves the old data aside. It can be repeated after an interruption: the marker of the fence is
+/// there until all is done.
 fn move_aside(folder: &Path, aside: &Path) -> io::Result<()> {
     fs::create_dir_all(aside)?;
     for name in DATA {

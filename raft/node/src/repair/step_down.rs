@@ -1,10 +1,10 @@
-//! Step down: a member that finds its own disk damaged while it serves leaves, as soon as the others are a quorum
-//! without it.
+//! Step down: a member that finds its own disk damaged while it serves leaves, as soon as the
+//! others are a quorum without it.
 //!
-//! It serves from memory, which is sound; but it can neither send its files to others nor start from them again. So it
-//! transfers leadership first, and goes on voting until the other living voters are a quorum: a cluster with one member
-//! down must not lose another for a bit that nobody needs yet. Then it fences itself, and is rebuilt as any fenced
-//! member.
+//! It serves from memory, which is sound; but it can neither send its files to others nor start
+//! from them again. So it transfers leadership first, and goes on voting until the other living
+//! voters are a quorum: a cluster with one member down must not lose another for a bit that nobody
+//! needs yet. Then it fences itself, and is rebuilt as any fenced member.
 
 use std::time::Duration;
 

@@ -28,8 +28,8 @@ use crate::raft::{raft_stopped, read_state};
 use crate::timeouts::micros;
 use crate::types::{LeaderId, TypeConfig};
 
-/// The entries of a stream that wait for this member's disk. It is more than the leader has uncommitted, so only a member that
-/// catches up reaches it.
+/// The entries of a stream that wait for this member's disk. It is more than the leader has
+/// uncommitted, so only a member that catches up reaches it.
 const UNSYNCED_BYTES_MAX: usize = 4 << 20;
 
 /// Answers to append requests.
@@ -45,7 +45,8 @@ pub(crate) struct AppendContext {
     pub(crate) fence: Fence,
 }
 
-/// A callback for the size of each piece of a request's body. A large entry shows that its leader lives while it is still arriving.
+/// A callback for the size of each piece of a request's body. A large entry shows that its leader
+/// lives while it is still arriving.
 type OnBytes = Arc<OnceLock<Box<dyn Fn(usize) + Send + Sync>>>;
 
 /// Lets the handler of a request see its bytes arrive.
@@ -145,7 +146,8 @@ pub(crate) fn answers(
 }
 
 impl AppendContext {
-    /// Whether the leader has an entry of a later term in the place of a committed one. openraft takes them for equal.
+    /// Whether the leader has an entry of a later term in the place of a committed one. openraft
+    /// takes them for equal.
     async fn contradicts_committed(&self, request: &AppendEntriesRequest<TypeConfig>) -> bool {
         let raft = &self.member.raft;
         let Some(committed) = raft.metrics().borrow_watched().local_committed else { return false };

@@ -85,7 +85,8 @@ async fn queue_all(
     Ok(())
 }
 
-/// A follower learns of its commits from the log. Verdicts that accept only make room for more messages, so they wait while it has room.
+/// A follower learns of its commits from the log. Verdicts that accept only make room for more
+/// messages, so they wait while it has room.
 #[derive(Default)]
 struct HeldVerdicts(Vec<pb::Verdict>);
 

@@ -1,5 +1,5 @@
-//! The gRPC service of the peer protocol. It is open before this member knows its id. Until it is admitted it
-//! answers hello alone.
+//! The gRPC service of the peer protocol. It is open before this member knows its id. Until it is
+//! admitted it answers hello alone.
 
 use std::sync::{Arc, OnceLock};
 

@@ -109,7 +109,8 @@ impl PeerHandlers {
         let request = request.into_inner();
         let (raft, request) = (self.raft().clone(), convert::transfer_request_from_pb(&request)?);
         self.voter.notify(Event::OtherStands);
-        // In a task of its own: the leader may stop waiting before this member has the log that the request names.
+        // In a task of its own: the leader may stop waiting before this member has the log that the
+        // request names.
         let transfer = tokio::spawn(async move { raft.handle_transfer_leader(request).await });
         let answer = transfer.await.map_err(raft_stopped)?.map_err(raft_stopped)?;
         let refusal = answer.err().map(|e| e.to_string()).unwrap_or_default();
@@ -225,7 +226,8 @@ impl PeerHandlers {
             Some(update) => self.leases.copy.apply(update).await,
             None => false,
         };
-        // After an update and before a fetch: so a new leader gets every update that was accepted from the last one.
+        // After an update and before a fetch: so a new leader gets every update that was accepted
+        // from the last one.
         let vote = self.standings.current().await.map(|standing| standing.vote.leader_id);
         let follows = vote == Some(leader);
         let copy = if is_fetch && follows { Some(self.leases.copy.whole().await) } else { None };
@@ -250,7 +252,8 @@ impl PeerHandlers {
                 ..pb::HelloResponse::default()
             };
         }
-        // A member without data says hello under an id that is not its own any longer, so it is answered all the same.
+        // A member without data says hello under an id that is not its own any longer, so it is
+        // answered all the same.
         let is_genuine =
             caller.is_none_or(|caller| caller.check(from, &self.headers().revocations).is_ok());
         if is_genuine && from != id && !removed {
@@ -358,7 +361,8 @@ impl PeerHandlers {
                 .iter()
                 .map(|log| (log.id, convert::position_from_pb(log.entries, log.stored_by))),
         );
-        // A disk can go back in time under a running process, as in a VM that is resumed from a snapshot.
+        // A disk can go back in time under a running process, as in a VM that is resumed from a
+        // snapshot.
         let stored = logs.stored(self.headers().id);
         if self.responder.applied.borrow().index + 1 < stored.entries {
             gate.record_request(stored);

@@ -33,7 +33,8 @@ use crate::transport::{PING_TIME, WINDOW_BYTES, socket, tls};
 
 /// A connection without a finished TLS handshake is dropped after this time.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long to wait after an error of `accept`: file descriptors have run out, until other connections end.
+/// How long to wait after an error of `accept`: file descriptors have run out, until other
+/// connections end.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// The certificate for new connections: the latest that is usable.
@@ -76,7 +77,8 @@ impl ServerCertificate {
 struct Handshake {
     config: Arc<ServerConfig>,
     own: Arc<Certificate>,
-    /// Whether this member's certificate has its name. If not, those of the others will not have theirs either.
+    /// Whether this member's certificate has its name. If not, those of the others will not have
+    /// theirs either.
     is_named: bool,
     revocations: Revocations,
 }
@@ -236,7 +238,8 @@ fn serve(
     });
 }
 
-/// Accepts connections. Each handshake runs in a task of its own, so that a slow one delays no other.
+/// Accepts connections. Each handshake runs in a task of its own, so that a slow one delays no
+/// other.
 async fn accept(
     listener: TcpListener,
     mut certificate: ServerCertificate,

@@ -1,5 +1,5 @@
-//! The applied position: up to which log entry the state was applied, with the membership there, and how the disk has
-//! it.
+//! The applied position: up to which log entry the state was applied, with the membership there,
+//! and how the disk has it.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -41,7 +41,8 @@ fn encode_membership(membership: &StoredMembership) -> Vec<u8> {
     codec::encode(&record)
 }
 
-/// What the membership adds to the hash over the whole state: the position of its entry, the voters and the learners.
+/// What the membership adds to the hash over the whole state: the position of its entry, the voters
+/// and the learners.
 pub(crate) fn membership_hash(stored: &StoredMembership) -> u128 {
     let membership = stored.membership();
     let (at, term) =

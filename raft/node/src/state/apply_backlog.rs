@@ -1,4 +1,5 @@
-//! Backpressure from apply: openraft reads all committed entries into memory at once, so the log must not run far ahead of the state.
+//! Backpressure from apply: openraft reads all committed entries into memory at once, so the log
+//! must not run far ahead of the state.
 
 use std::sync::Arc;
 
@@ -19,7 +20,8 @@ pub(crate) struct ApplyBacklog {
 }
 
 impl ApplyBacklog {
-    /// Waits until the log may take more entries. That needs no further entry or message, because only committed entries count.
+    /// Waits until the log may take more entries. That needs no further entry or message, because
+    /// only committed entries count.
     pub(crate) async fn wait_for_room(&mut self) {
         let committed = *self.committed.borrow();
         let has_room = |applied: &AppliedState| {

@@ -42,7 +42,8 @@ impl Drop for Folder {
             return;
         }
         let path = std::mem::take(&mut self.path);
-        // Its last user is mostly a task of Raft's. What a member leaves when it stops, its next start removes.
+        // Its last user is mostly a task of Raft's. What a member leaves when it stops, its next
+        // start removes.
         spawn_blocking(move || match remove(&path) {
             Err(e) if e.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!("removing the old snapshot {}: {e}", path.display());
@@ -52,7 +53,8 @@ impl Drop for Folder {
     }
 }
 
-/// Removes a checkpoint. It is renamed first: after a crash, half of its files must not pass for a checkpoint.
+/// Removes a checkpoint. It is renamed first: after a crash, half of its files must not pass for a
+/// checkpoint.
 fn remove(path: &Path) -> io::Result<()> {
     let nameless = path.with_extension("removed");
     fs::rename(path, &nameless)?;
@@ -69,8 +71,8 @@ impl Checkpoint {
         }))
     }
 
-    /// A checkpoint from a peer. Its files are what the peer read, which may be damaged: so all of it is read and
-    /// checked here, as at a start. Installing it moves its files away.
+    /// A checkpoint from a peer. Its files are what the peer read, which may be damaged: so all of
+    /// it is read and checked here, as at a start. Installing it moves its files away.
     pub(crate) async fn received(
         path: PathBuf,
         storage: Arc<dyn StateStorage>,
@@ -134,8 +136,9 @@ type Snapshot = SnapshotOf<TypeConfig, Checkpoint>;
 
 /// The checkpoints of this member.
 ///
-/// The latest one is usable while the log has every entry after it. When this member has installed the snapshot of a
-/// peer, its own checkpoints are older than the first entry of its log; a crash at that point leaves them on the disk.
+/// The latest one is usable while the log has every entry after it. When this member has installed
+/// the snapshot of a peer, its own checkpoints are older than the first entry of its log; a crash
+/// at that point leaves them on the disk.
 pub(crate) struct Checkpoints {
     folder: PathBuf,
     storage: Arc<dyn StateStorage>,
@@ -188,7 +191,8 @@ impl Checkpoints {
         })
     }
 
-    /// The latest checkpoint if it is usable, else a new one. `None` when there is none and the log has every entry.
+    /// The latest checkpoint if it is usable, else a new one. `None` when there is none and the log
+    /// has every entry.
     pub(crate) async fn current(&self) -> io::Result<Option<Snapshot>> {
         let latest = self.latest.lock().clone();
         let index = |id: Option<LogId>| id.map(|id| id.index);
@@ -246,8 +250,8 @@ impl Checkpoints {
     }
 }
 
-/// Opens a checkpoint of an earlier run. One that cannot be read is removed: the state itself was read without errors
-/// before, and another checkpoint can be made of it.
+/// Opens a checkpoint of an earlier run. One that cannot be read is removed: the state itself was
+/// read without errors before, and another checkpoint can be made of it.
 fn open_checkpoint(
     storage: &dyn StateStorage,
     path: PathBuf,

@@ -1,4 +1,5 @@
-//! Hash history: the hashes of the state at recent log indexes, so that members can compare theirs at the same index.
+//! Hash history: the hashes of the state at recent log indexes, so that members can compare theirs
+//! at the same index.
 
 use std::collections::VecDeque;
 

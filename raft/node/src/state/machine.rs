@@ -1,5 +1,5 @@
-//! openraft's state machine. A [worker](crate::threads::worker) applies the log, so that neither a large entry nor a busy
-//! database delays the Raft core.
+//! openraft's state machine. A [worker](crate::threads::worker) applies the log, so that neither a
+//! large entry nor a busy database delays the Raft core.
 
 use std::collections::VecDeque;
 use std::io;
@@ -39,16 +39,19 @@ use crate::state::removed_ids::RemovedIds;
 use crate::threads::worker::Worker;
 use crate::types::{Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
 
-/// Raft's thread looks for the end of an apply at the next commit, or after so long. Callers get their outcomes from the thread that
-/// applies, so a wake-up for each end would serve nobody. It is longer than one client's write on an SSD, so that the next commit comes
-/// first. A timer that is due before the status's next update would also cost a system call to set.
+/// Raft's thread looks for the end of an apply at the next commit, or after so long. Callers get
+/// their outcomes from the thread that applies, so a wake-up for each end would serve nobody. It is
+/// longer than one client's write on an SSD, so that the next commit comes first. A timer that is
+/// due before the status's next update would also cost a system call to set.
 const LOOK_AFTER: Duration = Duration::from_millis(10);
 
-/// While more is committed, so many jobs may be queued: on a busy machine, a thread that sleeps after each would wait for a processor
-/// each time. For so long openraft's applied index is ahead of the state, but never at the commit index or at a change of members.
+/// While more is committed, so many jobs may be queued: on a busy machine, a thread that sleeps
+/// after each would wait for a processor each time. For so long openraft's applied index is ahead
+/// of the state, but never at the commit index or at a change of members.
 const JOBS_AHEAD: usize = 8;
 
-/// Entries are published together until their events have this size. Compressed entries can be 255 times smaller.
+/// Entries are published together until their events have this size. Compressed entries can be 255
+/// times smaller.
 const UNPUBLISHED_BYTES_MAX: usize = 4 << 20;
 
 /// The outcomes of proposals, each with the id of its first command.
@@ -198,7 +201,8 @@ struct Applier {
     environment: Option<Arc<dyn Environment>>,
     is_skipped: Box<dyn Fn(&Command) -> bool + Send + Sync>,
     position: watch::Sender<SnapshotMeta>,
-    /// The revision of a compaction that was applied, while the compacted versions are still on the disk.
+    /// The revision of a compaction that was applied, while the compacted versions are still on the
+    /// disk.
     to_compact: Option<Revision>,
     expired: ExpiredHistory,
     lease_changes: Arc<Notify>,
@@ -211,7 +215,8 @@ struct Applier {
 impl Applier {
     /// False after an error: later jobs must not run.
     ///
-    /// Applies that are queued run as one. Each would publish a snapshot and wake the callers, so a thread that is behind would stay behind.
+    /// Applies that are queued run as one. Each would publish a snapshot and wake the callers, so a
+    /// thread that is behind would stay behind.
     fn run_jobs(&mut self, jobs: Vec<Job>) -> bool {
         let (mut run, mut checkpoint, mut callers) = (Vec::new(), None, Vec::new());
         for Job { task, done } in jobs {
@@ -245,8 +250,8 @@ impl Applier {
         while let Some(entry) = run.next() {
             let mut applied = self.apply_entry(entry, &mut done)?;
             bytes += applied.events.iter().map(Event::size_bytes).sum::<usize>();
-            // As seldom as memory allows: after each snapshot that readers hold, the next writes copy the parts of the maps
-            // that they change.
+            // As seldom as memory allows: after each snapshot that readers hold, the next writes
+            // copy the parts of the maps that they change.
             if run.peek().is_some()
                 && bytes < UNPUBLISHED_BYTES_MAX
                 && applied.delta.bulk_deletions.is_empty()
@@ -273,8 +278,8 @@ impl Applier {
         if !has_same_leases {
             self.lease_changes.notify_one();
         }
-        // After the snapshot with the new compaction floor is published: readers that miss what this deletes must see
-        // the floor.
+        // After the snapshot with the new compaction floor is published: readers that miss what
+        // this deletes must see the floor.
         if let Some(to) = self.to_compact.take() {
             self.compact(to);
         }
@@ -357,8 +362,9 @@ impl Applier {
         Ok(applied)
     }
 
-    /// Fails if a write was refused because this member lacks its key. Members with the key have applied it, so this member must
-    /// neither store nor publish the entry. It applies the entry again when it starts with the right key.
+    /// Fails if a write was refused because this member lacks its key. Members with the key have
+    /// applied it, so this member must neither store nor publish the entry. It applies the entry
+    /// again when it starts with the right key.
     fn check_decrypted(
         &self,
         commands: &[SequencedCommand],
@@ -381,7 +387,8 @@ impl Applier {
         Ok(())
     }
 
-    /// Deletes compacted versions from the disk, on a thread of its own; and expired history that a crash has left.
+    /// Deletes compacted versions from the disk, on a thread of its own; and expired history that a
+    /// crash has left.
     fn compact(&self, to: Revision) {
         let (storage, metrics, fence) =
             (self.storage.clone(), self.metrics.clone(), self.fence.clone());
@@ -453,7 +460,8 @@ impl Applier {
         }
     }
 
-    /// Tells the revocations who the members of a loaded or installed state are: some may have been removed earlier.
+    /// Tells the revocations who the members of a loaded or installed state are: some may have been
+    /// removed earlier.
     fn publish_members(&self) {
         let position = self.position.borrow();
         self.revocations.learn(
@@ -553,7 +561,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        // Who asked for the snapshot expects all in it that openraft counts as applied. After an error the next apply stops Raft.
+        // Who asked for the snapshot expects all in it that openraft counts as applied. After an
+        // error the next apply stops Raft.
         if let Err(error) = self.wait_for_applies(0).await {
             tracing::error!("applying the log: {error}");
         }

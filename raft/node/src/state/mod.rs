@@ -1,4 +1,5 @@
-//! The replicated state of this member: applied from the log, read, hashed, and copied as snapshots.
+//! The replicated state of this member: applied from the log, read, hashed, and copied as
+//! snapshots.
 
 pub(crate) mod applied;
 pub(crate) mod apply_backlog;

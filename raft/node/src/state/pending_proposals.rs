@@ -12,8 +12,9 @@ use tokio::time::Instant;
 
 use crate::state::proposal::{self, ProposalIds};
 
-/// An announced feature level counts for this long: the leader repeats it every second. A member that was away for longer may have
-/// missed a downgrade, and a leader of an earlier release logs whatever it gets.
+/// An announced feature level counts for this long: the leader repeats it every second. A member
+/// that was away for longer may have missed a downgrade, and a leader of an earlier release logs
+/// whatever it gets.
 const LEVEL_VALID_FOR: Duration = Duration::from_secs(3);
 
 /// Where the caller of `propose` gets its outcomes.
@@ -21,8 +22,8 @@ pub(crate) type Outcomes = oneshot::Receiver<Vec<Outcome>>;
 
 /// Proposals by the sequence number of their first command.
 ///
-/// Outcomes come from this member's own state machine, whichever leader put the commands in the log and however often:
-/// for a repeated id the state machine returns the first outcome again.
+/// Outcomes come from this member's own state machine, whichever leader put the commands in the log
+/// and however often: for a repeated id the state machine returns the first outcome again.
 pub(crate) struct PendingProposals {
     boot_id: u64,
     table: Mutex<ProposalTable>,
@@ -73,8 +74,8 @@ impl PendingProposals {
         self.boot_id
     }
 
-    /// Adds a proposal: gives its commands ids and encodes them. Returns the first sequence number, and
-    /// where the outcomes arrive.
+    /// Adds a proposal: gives its commands ids and encodes them. Returns the first sequence number,
+    /// and where the outcomes arrive.
     pub(crate) fn add<E>(
         &self,
         commands: &[Command],
@@ -90,7 +91,8 @@ impl PendingProposals {
             table.next += count as u64;
             let low_water =
                 table.waiting.first_key_value().map_or(first, |(lowest, _)| *lowest) - 1;
-            // Added before it is encoded, so that the low-water mark of no later proposal passes it.
+            // Added before it is encoded, so that the low-water mark of no later proposal passes
+            // it.
             let encoded = Bytes::new();
             let done = Some(done).filter(|_| !table.closed);
             table.waiting.insert(
@@ -112,15 +114,15 @@ impl PendingProposals {
         Ok((ids.first, outcomes))
     }
 
-    /// Removes a proposal that nobody waits for any longer: no log gets it from now on. Returns whether one may have it
-    /// already.
+    /// Removes a proposal that nobody waits for any longer: no log gets it from now on. Returns
+    /// whether one may have it already.
     pub(crate) fn remove(&self, first: u64) -> bool {
         // One that is not there has just been applied.
         self.table.lock().waiting.remove(&first).is_none_or(|waiting| waiting.attempts > 0)
     }
 
-    /// Begins an attempt to put a proposal into a log. False when nobody waits for it any longer: then it must not be
-    /// sent.
+    /// Begins an attempt to put a proposal into a log. False when nobody waits for it any longer:
+    /// then it must not be sent.
     pub(crate) fn begin_attempt(&self, first: u64) -> bool {
         let mut table = self.table.lock();
         let waiting = table.waiting.get_mut(&first).filter(|waiting| waiting.done.is_some());
@@ -134,8 +136,9 @@ impl PendingProposals {
         }
     }
 
-    /// The encoding of a pending proposal at the cluster's feature level, and the span that it is part of. Also `None` while that
-    /// level is in doubt; [`PendingProposals::skipped`] returns when the proposal can be sent.
+    /// The encoding of a pending proposal at the cluster's feature level, and the span that it is
+    /// part of. Also `None` while that level is in doubt; [`PendingProposals::skipped`] returns
+    /// when the proposal can be sent.
     pub(crate) fn encoded(&self, first: u64) -> Option<(Bytes, Option<SpanContext>)> {
         let table = &mut *self.table.lock();
         let waiting = table.waiting.get(&first).filter(|waiting| !waiting.encoded.is_empty())?;
@@ -161,18 +164,20 @@ impl PendingProposals {
         self.table.lock().waiting.keys().copied().collect()
     }
 
-    /// A snapshot has replaced entries of the log, perhaps those of proposals that are pending here.
+    /// A snapshot has replaced entries of the log, perhaps those of proposals that are pending
+    /// here.
     pub(crate) fn notify_skipped(&self) {
         self.skipped_entries.notify_one();
     }
 
-    /// Waits for the next call of [`PendingProposals::notify_skipped`], or returns at once when there was one since the
-    /// last time.
+    /// Waits for the next call of [`PendingProposals::notify_skipped`], or returns at once when
+    /// there was one since the last time.
     pub(crate) async fn skipped(&self) {
         self.skipped_entries.notified().await;
     }
 
-    /// Ends all waits, those of later proposals too: no log gets a proposal any longer, and no caller an outcome.
+    /// Ends all waits, those of later proposals too: no log gets a proposal any longer, and no
+    /// caller an outcome.
     pub(crate) fn close(&self) {
         let mut table = self.table.lock();
         table.closed = true;

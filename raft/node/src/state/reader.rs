@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 
 use crate::environment::state_storage::StateStorage;
 
-/// Reads the state. It may outlive the member: then snapshots in memory stay readable, and older revisions on the disk
-/// do not.
+/// Reads the state. It may outlive the member: then snapshots in memory stay readable, and older
+/// revisions on the disk do not.
 pub(crate) struct StateReader {
     watch_cache: Arc<WatchCache>,
     history: Arc<ClosableHistory>,
@@ -116,7 +116,8 @@ impl StateReader {
         self.watch_cache.stop(reason.to_owned());
     }
 
-    /// Flushes the state to the disk, so that the next start has fewer entries to apply again. Blocks.
+    /// Flushes the state to the disk, so that the next start has fewer entries to apply again.
+    /// Blocks.
     pub(crate) fn flush(&self) {
         let storage = self.history.0.read().clone();
         if let Some(Err(e)) = storage.map(|storage| storage.flush()) {

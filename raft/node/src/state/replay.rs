@@ -1,7 +1,7 @@
 //! Log replay at a start: applies the committed entries that the state on disk lacks.
 //!
-//! openraft would do it too, but reads 64 entries at a time, whatever their size. Refused writes fill no memtable, so the state on
-//! disk can be many large entries behind.
+//! openraft would do it too, but reads 64 entries at a time, whatever their size. Refused writes
+//! fill no memtable, so the state on disk can be many large entries behind.
 
 use std::io;
 

@@ -11,7 +11,8 @@ use crate::environment::simulation::{is_simulated, simulated_delay};
 pub(crate) struct Worker<J>(mpsc::UnboundedSender<J>);
 
 impl<J: Send + 'static> Worker<J> {
-    /// Starts a thread with this name; in a simulation, a task. `work` gets all queued jobs at once.
+    /// Starts a thread with this name; in a simulation, a task. `work` gets all queued jobs at
+    /// once.
     pub(crate) fn start(
         name: &str,
         mut work: impl FnMut(Vec<J>) + Send + 'static,

@@ -1,6 +1,8 @@
-//! An external transport: the program listens for peers and authenticates them, in place of the cluster's CA.
+//! An external transport: the program listens for peers and authenticates them, in place of the
+//! cluster's CA.
 //!
-//! Every connection that it admits may speak as any member, as in etcd. A Kubernetes master has no external transport.
+//! Every connection that it admits may speak as any member, as in etcd. A Kubernetes master has no
+//! external transport.
 
 use std::io;
 

@@ -112,8 +112,9 @@ impl Link {
         self
     }
 
-    /// Fits the socket's timeout to what was written. A connection with little to send is replaced soon when it stalls. One with
-    /// a backlog fills queues and loses packets by itself, and all of it would be sent again.
+    /// Fits the socket's timeout to what was written. A connection with little to send is replaced
+    /// soon when it stalls. One with a backlog fills queues and loses packets by itself, and all of
+    /// it would be sent again.
     fn adjust_timeout(&mut self, written: usize) -> io::Result<()> {
         let now = Instant::now();
         let added = BYTE_TIME * u32::try_from(written).unwrap_or(u32::MAX);

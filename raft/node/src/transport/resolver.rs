@@ -1,8 +1,8 @@
 //! DNS lookups of members.
 //!
-//! A name is looked up for every connection, so that a member is found after its address changed. When the answer takes
-//! long or fails, the last one is used: members that have not moved must not lose each other because DNS is slow or
-//! down.
+//! A name is looked up for every connection, so that a member is found after its address changed.
+//! When the answer takes long or fails, the last one is used: members that have not moved must not
+//! lose each other because DNS is slow or down.
 
 use std::collections::BTreeMap;
 use std::future::Future;

@@ -9,9 +9,10 @@ use tokio::net::TcpStream;
 /// Between two probes of an idle connection: the least that the kernel takes.
 const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-/// Has the kernel probe an idle connection, which wakes no process. Sends small messages at once, and repeats lost packets at a
-/// constant interval of about 200 ms, without exponential backoff: then a network that recovers is noticed soon, and members
-/// send too little to congest it (`TCP_THIN_LINEAR_TIMEOUTS`, tcp(7)).
+/// Has the kernel probe an idle connection, which wakes no process. Sends small messages at once,
+/// and repeats lost packets at a constant interval of about 200 ms, without exponential backoff:
+/// then a network that recovers is noticed soon, and members send too little to congest it
+/// (`TCP_THIN_LINEAR_TIMEOUTS`, tcp(7)).
 ///
 /// # Errors
 /// When the connection is gone already.
@@ -23,12 +24,12 @@ pub fn set_options(stream: &TcpStream) -> io::Result<()> {
     Ok(sockopt::set_tcp_thin_linear_timeouts(stream, true)?)
 }
 
-/// Makes the system close a connection on which repeated packets stay unacknowledged for so long (`TCP_USER_TIMEOUT`,
-/// tcp(7)).
+/// Makes the system close a connection on which repeated packets stay unacknowledged for so long
+/// (`TCP_USER_TIMEOUT`, tcp(7)).
 ///
-/// A new connection works within milliseconds after the network recovers, but an old one waits for the next repeated
-/// packet. A network that comes and goes every 200 ms may lose each of them. The system also counts while this process
-/// is stopped.
+/// A new connection works within milliseconds after the network recovers, but an old one waits for
+/// the next repeated packet. A network that comes and goes every 200 ms may lose each of them. The
+/// system also counts while this process is stopped.
 ///
 /// # Errors
 /// When the connection is gone already.

@@ -95,7 +95,8 @@ impl Connector {
     }
 }
 
-/// Makes the handshake with another member. One whose certificate is revoked is sent nothing: no log, and no snapshot.
+/// Makes the handshake with another member. One whose certificate is revoked is sent nothing: no
+/// log, and no snapshot.
 async fn connect<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     stream: S,
     config: Arc<ClientConfig>,

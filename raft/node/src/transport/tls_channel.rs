@@ -76,7 +76,8 @@ impl TlsChannel {
         let attempt = last.get_or_insert_with(|| {
             let attempt =
                 (self.connect)().map(|opened| opened.map_err(|e| e.to_string())).boxed().shared();
-            // It goes on without its caller: on a slow network the handshakes take longer than some calls wait.
+            // It goes on without its caller: on a slow network the handshakes take longer than some
+            // calls wait.
             tokio::spawn(attempt.clone().map(drop));
             attempt
         });

@@ -8,7 +8,8 @@ use raft_state::store::{MemberKind, Store};
 
 use crate::cluster::{Cluster, TIMEOUT, copy_folder, create, sees, wait_for};
 
-/// Grows a cluster of one to three, and puts the first member's disk back to when it was alone. Returns its member list.
+/// Grows a cluster of one to three, and puts the first member's disk back to when it was alone.
+/// Returns its member list.
 async fn grow_and_put_back(cluster: &mut Cluster) -> MemberList {
     cluster.start_all().await;
     cluster.stop(1).await;

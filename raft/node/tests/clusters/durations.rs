@@ -20,7 +20,8 @@ pub fn assert_within(took: Duration, limit: Duration) {
     assert!(took < limit, "it took {took:?}, and the limit is {limit:?}");
 }
 
-/// Starts three members for a test that forbids elections. Only on a quiet machine do they have the default timeouts.
+/// Starts three members for a test that forbids elections. Only on a quiet machine do they have the
+/// default timeouts.
 pub async fn start_steady() -> Cluster {
     let mut cluster = Cluster::new(3);
     if !are_checked() {

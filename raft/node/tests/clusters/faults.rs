@@ -189,7 +189,8 @@ async fn a_leader_whose_disk_hangs_hands_over() {
     }
 }
 
-/// As when another process keeps a disk busy that all members share: another leader would not do better.
+/// As when another process keeps a disk busy that all members share: another leader would not do
+/// better.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_disks_of_all_members_cause_no_election() {
     let cluster = start_steady().await;
@@ -298,7 +299,8 @@ async fn a_leader_that_commits_nothing_and_finds_no_successor_pauses() {
     let (mut cluster, [old, friend], others) = two_and_three().await;
     cluster.faults.hold_entries(old, others[1..].to_vec());
     let committed = cluster.create_one(old).await;
-    // Beyond the friend only this member has what is committed. The two that lack it answer heartbeats.
+    // Beyond the friend only this member has what is committed. The two that lack it answer
+    // heartbeats.
     cluster.kill(others[0]).await;
     let name = cluster.create_one(friend).await;
     assert_eq!(cluster.leader_other_than(old).await, friend);
@@ -321,7 +323,8 @@ async fn a_leader_pauses_when_others_need_its_last_follower() {
         }
     }
     cluster.create_one(bridge).await;
-    // Then the leader has no majority, and the others need the one member that still hears the leader for theirs.
+    // Then the leader has no majority, and the others need the one member that still hears the
+    // leader for theirs.
     cluster.kill(partner).await;
     let killed = Instant::now();
     let name = cluster.create_one(others[0]).await;
@@ -384,7 +387,8 @@ async fn a_quorum_that_is_late_once_causes_no_election() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_loses_its_quorum_again_and_again_hands_over_to_the_other_side() {
-    // All times are doubled. The leader excuses gaps that scheduling delays explain, and a busy machine's explain 200 ms.
+    // All times are doubled. The leader excuses gaps that scheduling delays explain, and a busy
+    // machine's explain 200 ms.
     let timing = Timing { heartbeat: Timing::default().heartbeat * 2, ..Timing::default() };
     let (cluster, [old, friend], others) = two_and_three_with(timing).await;
     let mut gaps = 0;

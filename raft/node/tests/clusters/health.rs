@@ -98,7 +98,8 @@ fn delete(name: &str) -> Command {
     })
 }
 
-/// Waits until every member refuses writes because of full disks, and checks that it still serves reads.
+/// Waits until every member refuses writes because of full disks, and checks that it still serves
+/// reads.
 async fn wait_writes_refused(cluster: &Cluster, known: &str) {
     for id in 1..=3 {
         let begun = Instant::now();

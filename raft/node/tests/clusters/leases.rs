@@ -32,7 +32,8 @@ async fn renew(node: &Node, id: i64) -> bool {
     node.lease_keep_alive(vec![id], Instant::now() + TIMEOUT).await.expect("an answer")[0].is_some()
 }
 
-/// Renews a lease of [`TTL`], and moves `renewed` to this request. A busy machine may delay the request until the lease has expired.
+/// Renews a lease of [`TTL`], and moves `renewed` to this request. A busy machine may delay the
+/// request until the lease has expired.
 async fn keep(node: &Node, id: i64, renewed: &mut Instant) {
     let sent = Instant::now();
     if renew(node, id).await {

@@ -1,4 +1,5 @@
-//! Clusters of real members in one process. One program for all: each links RocksDB and compiles the harness.
+//! Clusters of real members in one process. One program for all: each links RocksDB and compiles
+//! the harness.
 
 #![allow(missing_docs)]
 

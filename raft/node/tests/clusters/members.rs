@@ -1,4 +1,5 @@
-//! Members that join, are promoted, replaced, removed, emptied and recovered, under load and during failures.
+//! Members that join, are promoted, replaced, removed, emptied and recovered, under load and during
+//! failures.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -197,7 +198,8 @@ async fn a_removed_member_notices_and_disturbs_nobody() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_removed_before_its_first_entry_notices() {
     let mut cluster = Cluster::start(3).await;
-    // The next member gets this id. It joins on a connection that has no id yet, and nothing else reaches it.
+    // The next member gets this id. It joins on a connection that has no id yet, and nothing else
+    // reaches it.
     for id in 1..=3 {
         cluster.faults.cut(id, 4);
     }

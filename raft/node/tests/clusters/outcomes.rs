@@ -25,7 +25,8 @@ fn write(node: &Arc<Node>, name: &str) -> Writing {
     Writing { name, end }
 }
 
-/// A leader without followers, with writes that it logged during its lease, and writes that arrived later.
+/// A leader without followers, with writes that it logged during its lease, and writes that arrived
+/// later.
 async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>) {
     let mut cluster = start_steady().await;
     let leader = cluster.leader().await;
@@ -78,7 +79,8 @@ async fn a_write_that_found_no_leader_is_not_applied_later() {
     let mut cluster = Cluster::start(3).await;
     cluster.settle().await;
     let follower = cluster.follower().await;
-    // The leader dies last. Otherwise the follower may be elected in between, and log the write itself.
+    // The leader dies last. Otherwise the follower may be elected in between, and log the write
+    // itself.
     let leader = cluster.leader().await;
     let mut others: Vec<u64> = (1..=3).filter(|id| *id != follower).collect();
     others.sort_by_key(|id| *id == leader);

@@ -91,7 +91,8 @@ async fn a_message_that_needs_no_answer_gets_one_only_when_refused() {
         needs_no_answer,
         ..AppendRequest::default()
     };
-    // Each term is above any that the member has reached by an election of its own; but for the last one.
+    // Each term is above any that the member has reached by an election of its own; but for the
+    // last one.
     let requests = [(100, true), (200, true), (300, false), (400, false), (500, true), (1, true)];
     let requests = futures::stream::iter(
         requests.map(|(term, needs_no_answer)| append(term, needs_no_answer)),

@@ -1,5 +1,5 @@
-//! Relocation: members that restart with other addresses, all at once, find each other, and the membership gets the new
-//! addresses.
+//! Relocation: members that restart with other addresses, all at once, find each other, and the
+//! membership gets the new addresses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ async fn wait_listed(node: &Arc<Node>, expected: &Addresses, why: &str) {
         .await;
 }
 
-/// Kills all members, moves some, and starts all again. Those in `told` are started with the new addresses of all, the
-/// others with the old ones and their own.
+/// Kills all members, moves some, and starts all again. Those in `told` are started with the new
+/// addresses of all, the others with the old ones and their own.
 async fn move_and_restart(
     cluster: &mut Cluster,
     moves: impl FnOnce(&mut Cluster),

@@ -372,7 +372,8 @@ async fn a_proposal_beyond_the_limit_is_refused() {
     cluster.create_one(1).await;
 }
 
-/// Not a check but a measurement: `cargo test --release -p raft-node --test clusters replication -- --ignored --nocapture`.
+/// Not a check but a measurement: `cargo test --release -p raft-node --test clusters replication --
+/// --ignored --nocapture`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a measurement"]
 async fn throughput() {

@@ -16,7 +16,8 @@ async fn copy_and_write_more(cluster: &mut Cluster, victim: u64) -> PathBuf {
     let copy = data.with_extension("copy");
     copy_folder(&data, &copy);
     let restarted = cluster.start_one(victim).await;
-    // If the quorum needs the victim, it may win an election here. Only a leader knows at once what the victim stores.
+    // If the quorum needs the victim, it may win an election here. Only a leader knows at once what
+    // the victim stores.
     wait_for("it serves", || restarted.status().borrow().ready.then_some(())).await;
     restarted.transfer(leader, Instant::now() + TIMEOUT).await.expect("the same leader");
     for _ in 0..20 {

@@ -10,8 +10,8 @@ use raft_state::store::Store;
 
 use crate::cluster::{Cluster, TIMEOUT, copy_folder, create, sees, wait_for};
 
-/// Three members with small logs. One was killed after it had installed the state of a received snapshot, and before it
-/// removed its own older snapshot or purged its log. It is not running.
+/// Three members with small logs. One was killed after it had installed the state of a received
+/// snapshot, and before it removed its own older snapshot or purged its log. It is not running.
 async fn killed_while_installing() -> (Cluster, u64) {
     let mut cluster = Cluster::new(3);
     cluster.limits.snapshot_log_bytes = 20_000;
@@ -50,8 +50,8 @@ fn snapshots(data: &Path) -> usize {
 async fn a_member_killed_during_an_install_sends_a_new_snapshot() {
     let (mut cluster, victim) = killed_while_installing().await;
     assert!(snapshots(&cluster.config(victim).data_dir) > 0, "the old one is there");
-    // The others would miss what the victim stored after its snapshot; one that is killed at that point has stored
-    // nothing yet.
+    // The others would miss what the victim stored after its snapshot; one that is killed at that
+    // point has stored nothing yet.
     for other in (1..=3).filter(|id| *id != victim) {
         cluster.kill(other).await;
     }

@@ -1,4 +1,5 @@
-//! Applying writes that are charged to quotas. A quota gets one new version for all charges in a row, at the latest when the entry ends.
+//! Applying writes that are charged to quotas. A quota gets one new version for all charges in a
+//! row, at the latest when the entry ends.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ use super::{ApplyResult, Change};
 pub(super) struct Unwritten {
     /// By the key of the quota.
     usages: BTreeMap<Bytes, Usage>,
-    /// For the history: the time of a write among them, and its last author, who stands for the quotas.
+    /// For the history: the time of a write among them, and its last author, who stands for the
+    /// quotas.
     attribution: Option<Attribution>,
 }
 
@@ -95,7 +97,8 @@ impl State {
         );
     }
 
-    /// Keeps [`Snapshot::contended_quota`](crate::Snapshot::contended_quota) current after these writes.
+    /// Keeps [`Snapshot::contended_quota`](crate::Snapshot::contended_quota) current after these
+    /// writes.
     pub(super) fn note_contention(&mut self, writes: &[ObjectCommand], outcome: &Outcome) {
         for write in writes.iter().filter(|write| write.key.starts_with(QUOTAS)) {
             let is_same = |(quota, _): &mut (Arc<Entry>, u32)| *quota.key == *write.key;

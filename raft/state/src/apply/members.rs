@@ -1,4 +1,5 @@
-//! Applying commands about members: allocated ids, join tokens, the raised revision of a recovered cluster.
+//! Applying commands about members: allocated ids, join tokens, the raised revision of a recovered
+//! cluster.
 
 use crate::{ClusterMetadataChange, JoinToken, Outcome, Refusal, Revision, State};
 
@@ -51,7 +52,8 @@ impl State {
         Outcome::RevisionBumped { revision }
     }
 
-    /// Takes note of a change of the membership by a log entry: the ids of removed members are retired.
+    /// Takes note of a change of the membership by a log entry: the ids of removed members are
+    /// retired.
     pub fn membership_changed(&mut self, before: &[u64], now: &[u64], applied: &mut ApplyResult) {
         for change in self.live.cluster_metadata.after_membership_change(before, now) {
             self.change_cluster_metadata(change, applied);

@@ -1,5 +1,5 @@
-//! Premises: a master may admit a write on a state that no quorum has confirmed, for the write is refused unless what that rested on
-//! still holds when it is applied.
+//! Premises: a master may admit a write on a state that no quorum has confirmed, for the write is
+//! refused unless what that rested on still holds when it is applied.
 //!
 //! Which keys are policies, and their digests, are part of the log's format.
 
@@ -31,7 +31,8 @@ pub fn is_policy(key: &[u8]) -> bool {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policies {
     digest: u128,
-    /// How often the digest has changed on this member. It tells apart a policy that has come and gone from none.
+    /// How often the digest has changed on this member. It tells apart a policy that has come and
+    /// gone from none.
     changes: u64,
 }
 
@@ -44,7 +45,8 @@ impl Policies {
     }
 }
 
-/// A quota's usage is left out: it changes with every charge, and charges are checked by themselves.
+/// A quota's usage is left out: it changes with every charge, and charges are checked by
+/// themselves.
 fn digest(policy: &Entry) -> u128 {
     let usage = policy.key.starts_with(QUOTAS).then(|| Usage::of(policy)).flatten();
     usage.map_or(policy.digest, |usage| usage.definition())

@@ -1,4 +1,5 @@
-//! Applying writes that have a request id, and computing the results of a transaction again for a retry.
+//! Applying writes that have a request id, and computing the results of a transaction again for a
+//! retry.
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ impl State {
         }
         let revision_before = self.live.scalars.revision;
         let outcome = self.apply_one(command, applied);
-        // The master builds a refused write of an object again, so that is not yet the outcome of the request.
+        // The master builds a refused write of an object again, so that is not yet the outcome of
+        // the request.
         let is_final =
             !matches!(outcome, Outcome::Refused(_)) || command.object_writes().is_empty();
         if is_final && !planted!(RequestIdForgotten) {
@@ -42,8 +44,8 @@ impl State {
         outcome
     }
 
-    /// The responses that a transaction had when it was applied to `before`. Snapshots of the past have today's leases, so the
-    /// caller names those that the transaction uses.
+    /// The responses that a transaction had when it was applied to `before`. Snapshots of the past
+    /// have today's leases, so the caller names those that the transaction uses.
     pub fn replay_txn(
         mut before: Snapshot,
         keyring: Arc<dyn Keyring>,

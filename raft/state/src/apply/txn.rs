@@ -9,8 +9,8 @@ use crate::{Outcome, Payload, Refusal, State};
 
 use super::{ApplyResult, Change};
 
-/// The ranges of one log entry may return one key for so many bytes of memory. Their pointers take a thirty-second of it, and a
-/// response with more keys could not be built.
+/// The ranges of one log entry may return one key for so many bytes of memory. Their pointers take
+/// a thirty-second of it, and a response with more keys could not be built.
 const MEMORY_PER_RESULT_BYTES: usize = 256;
 
 /// A range with so few keys takes about as much memory as its operation, and does not count.
@@ -19,7 +19,8 @@ const FREE_RESULTS: usize = 16;
 /// Limits the responses of one log entry. They are not replicated, so members may differ in this.
 #[derive(Default)]
 pub(super) struct ResponseBudget {
-    /// The current command gets no responses: nobody awaits them on this member, or they are too large.
+    /// The current command gets no responses: nobody awaits them on this member, or they are too
+    /// large.
     pub(super) is_skipping: bool,
     /// The number of keys that ranges have returned.
     results: usize,

@@ -1,6 +1,8 @@
-//! Amounts in a quota's usage: Kubernetes' quantities, as far as they are canonical and not negative.
+//! Amounts in a quota's usage: Kubernetes' quantities, as far as they are canonical and not
+//! negative.
 //!
-//! The API has its own, complete quantities. These must never change, because all builds must write the same bytes.
+//! The API has its own, complete quantities. These must never change, because all builds must write
+//! the same bytes.
 
 use std::fmt;
 
@@ -68,7 +70,8 @@ impl Amount {
     }
 }
 
-/// With the largest suffix that leaves no fraction. Binary suffixes say neither fractions nor what is below 1,024.
+/// With the largest suffix that leaves no fraction. Binary suffixes say neither fractions nor what
+/// is below 1,024.
 impl fmt::Display for Amount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { billionths, notation } = *self;

@@ -1,7 +1,8 @@
 //! Charges: additions to the usage of a ResourceQuota, which the log orders.
 //!
-//! The proposer decides what a write costs and what the limits are. The state machine only adds and compares, so writes through
-//! different masters do not race for the quota's revision. How it reads and writes `status.used` is part of the log's format.
+//! The proposer decides what a write costs and what the limits are. The state machine only adds and
+//! compares, so writes through different masters do not race for the quota's revision. How it reads
+//! and writes `status.used` is part of the log's format.
 
 mod amount;
 
@@ -18,7 +19,8 @@ use crate::{Entry, Payload};
 /// The prefix of the keys of quotas.
 pub(crate) const QUOTAS: &[u8] = b"/registry/core/resourcequotas/";
 
-/// The beginning of the usage in a quota's JSON. The status comes last, so the last match is the right one.
+/// The beginning of the usage in a quota's JSON. The status comes last, so the last match is the
+/// right one.
 const USED: &[u8] = br#""used":{"#;
 
 /// What one write adds to one quota.
@@ -26,7 +28,8 @@ const USED: &[u8] = br#""used":{"#;
 pub struct Charge {
     /// The key of the quota.
     pub key: Bytes,
-    /// The digest of all of the quota but its usage: the charge holds for these limits and scopes only.
+    /// The digest of all of the quota but its usage: the charge holds for these limits and scopes
+    /// only.
     definition: u128,
     items: Vec<ChargeItem>,
 }
@@ -56,7 +59,8 @@ pub struct Usage {
 pub(crate) struct Sums<'a>(Vec<(&'a str, Amount)>);
 
 impl Usage {
-    /// `None` unless the entry is a quota with canonical amounts, and not encrypted: apply cannot draw a nonce.
+    /// `None` unless the entry is a quota with canonical amounts, and not encrypted: apply cannot
+    /// draw a nonce.
     pub fn of(stored: &Entry) -> Option<Self> {
         let splice_at = stored.spliced().filter(|_| !stored.is_sealed())?.at;
         let mut json = stored.proposed();
@@ -89,7 +93,8 @@ impl Usage {
         self.sums(&charge).is_some().then_some(charge)
     }
 
-    /// The amounts after a charge; `None` when one would exceed its limit, or the quota's definition has changed.
+    /// The amounts after a charge; `None` when one would exceed its limit, or the quota's
+    /// definition has changed.
     pub(crate) fn sums<'a>(&self, charge: &'a Charge) -> Option<Sums<'a>> {
         let sum = |item: &'a ChargeItem| {
             let sum = self.amounts.get(&item.resource)?.plus(item.amount)?;

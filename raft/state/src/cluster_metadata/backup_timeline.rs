@@ -1,4 +1,5 @@
-//! The timeline of the continuous backup. No backup contains it, so a restored cluster begins its own.
+//! The timeline of the continuous backup. No backup contains it, so a restored cluster begins its
+//! own.
 
 use std::fmt;
 

@@ -1,6 +1,8 @@
-//! The lineage of a cluster: a random id, and the ids of the clusters that it was restored or recovered from.
+//! The lineage of a cluster: a random id, and the ids of the clusters that it was restored or
+//! recovered from.
 //!
-//! A restored cluster has the CA of its source, and may have its addresses and its cluster id. Only the lineage tells them apart.
+//! A restored cluster has the CA of its source, and may have its addresses and its cluster id. Only
+//! the lineage tells them apart.
 
 use std::fmt;
 
@@ -39,7 +41,8 @@ impl Lineage {
     }
 }
 
-/// A stored lineage. After a restore or a recovery it is the parent's, until the first leader replaces it.
+/// A stored lineage. After a restore or a recovery it is the parent's, until the first leader
+/// replaces it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LineageRecord {
     /// The lineage.

@@ -1,7 +1,9 @@
-//! Typed records of the cluster metadata: replicated state that has no key in the store and takes no revision.
+//! Typed records of the cluster metadata: replicated state that has no key in the store and takes
+//! no revision.
 //!
-//! Records are stored in the table of join tokens. Every release replicates, hashes and snapshots that table, so a new kind of
-//! record needs no feature level. Only this module knows that. Backups hold a kind only if they name it.
+//! Records are stored in the table of join tokens. Every release replicates, hashes and snapshots
+//! that table, so a new kind of record needs no feature level. Only this module knows that. Backups
+//! hold a kind only if they name it.
 
 use super::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 use crate::Command;
@@ -21,7 +23,8 @@ impl RecordValue {
 
 /// A kind of record. Its encoding is a stored format, and must not change.
 pub trait MetadataRecord: Sized {
-    /// The beginning of the ids of this kind's rows. It contains a slash, which no join token's id does.
+    /// The beginning of the ids of this kind's rows. It contains a slash, which no join token's id
+    /// does.
     const PREFIX: &'static str;
 
     /// What distinguishes the record from others of its kind. Empty if a cluster has only one.

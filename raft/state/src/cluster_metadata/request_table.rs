@@ -1,8 +1,9 @@
-//! The request table: outcomes of writes that clients gave an id, so that a retry through any master is applied once.
+//! The request table: outcomes of writes that clients gave an id, so that a retry through any
+//! master is applied once.
 //!
-//! Its size bounds it, and no clock does: a master with a wrong clock must not make the cluster forget ids.
-//! Each record is stored and hashed as a [`MetadataRecord`], so builds of every level can open and compare the state.
-//! Backups leave the records out.
+//! Its size bounds it, and no clock does: a master with a wrong clock must not make the cluster
+//! forget ids. Each record is stored and hashed as a [`MetadataRecord`], so builds of every level
+//! can open and compare the state. Backups leave the records out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +15,8 @@ use super::ClusterMetadataChange;
 use super::record::{MetadataRecord, RecordValue};
 use crate::{Outcome, RequestId, Revision};
 
-/// The bound of the table: about 100,000 records. Like the next constant, it is part of the log's format.
+/// The bound of the table: about 100,000 records. Like the next constant, it is part of the log's
+/// format.
 const BYTES_MAX: usize = 32 << 20;
 /// What a record takes in memory beside its note, with the indexes.
 const RECORD_BYTES: usize = 288;
@@ -118,7 +120,8 @@ impl RequestTable {
         changes.push(self.insert(number, Arc::new(record)));
     }
 
-    /// The oldest record if it is from before the last compaction, else the oldest one of the user who takes the most room.
+    /// The oldest record if it is from before the last compaction, else the oldest one of the user
+    /// who takes the most room.
     fn next_to_evict(&self, compacted: Revision) -> Option<u64> {
         let (number, oldest) = self.by_number.first_key_value()?;
         if oldest.revision_before < compacted {

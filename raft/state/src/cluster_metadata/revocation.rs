@@ -1,6 +1,7 @@
 //! Revocations of certificates, in the cluster metadata.
 //!
-//! A revocation needs no feature level: the level is unknown while a master is down, which is when masters are removed.
+//! A revocation needs no feature level: the level is unknown while a master is down, which is when
+//! masters are removed.
 
 use super::record::{MetadataRecord, RecordValue};
 use crate::ClusterMetadata;
@@ -12,9 +13,11 @@ pub enum RevocationKind {
     Serial,
     /// Those with this common name that were issued before the revocation.
     User,
-    /// All members' certificates with this name, from the member's removal until another member has the name.
+    /// All members' certificates with this name, from the member's removal until another member has
+    /// the name.
     RemovedMember,
-    /// Members' certificates with this name that were issued before a machine joined under it with a token, except its own.
+    /// Members' certificates with this name that were issued before a machine joined under it with
+    /// a token, except its own.
     ReplacedMember,
 }
 
@@ -49,9 +52,11 @@ pub struct Revocation {
     pub name: String,
     /// When it was made, microseconds since 1970.
     pub at_us: i64,
-    /// The id of a removed member; 0 when it was one of the cluster that this one was restored from, and for other kinds.
+    /// The id of a removed member; 0 when it was one of the cluster that this one was restored
+    /// from, and for other kinds.
     pub member_id: u64,
-    /// For a replaced member, SHA-256 of the public key of the machine that has taken its place; else zeros.
+    /// For a replaced member, SHA-256 of the public key of the machine that has taken its place;
+    /// else zeros.
     pub kept_key: [u8; 32],
 }
 
@@ -95,7 +100,8 @@ impl ClusterMetadata {
         self.records().filter(|revocation| self.has_taken_effect(revocation))
     }
 
-    /// False for a member that is still one: its revocation is stored before it is removed, and it drains meanwhile.
+    /// False for a member that is still one: its revocation is stored before it is removed, and it
+    /// drains meanwhile.
     pub fn has_taken_effect(&self, revocation: &Revocation) -> bool {
         revocation.member_id == 0 || self.is_retired(revocation.member_id)
     }

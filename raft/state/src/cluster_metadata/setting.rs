@@ -1,4 +1,5 @@
-//! Cluster settings: numbers that the leader derives from the members' reports, and that must outlast a restart of all members.
+//! Cluster settings: numbers that the leader derives from the members' reports, and that must
+//! outlast a restart of all members.
 
 use super::record::{MetadataRecord, RecordValue};
 use crate::{ClusterMetadata, Command};
@@ -51,7 +52,8 @@ impl MetadataRecord for SettingRecord {
 }
 
 impl ClusterMetadata {
-    /// The memory of the smallest voter, of which a member's buffers take fixed shares. No replicated result may depend on it.
+    /// The memory of the smallest voter, of which a member's buffers take fixed shares. No
+    /// replicated result may depend on it.
     pub fn buffer_memory_bytes(&self) -> usize {
         /// Until a leader has stored the setting: a small machine.
         const DEFAULT_BYTES: usize = 1 << 30;

@@ -1,4 +1,5 @@
-//! Feature levels: the formats that a build writes and earlier builds cannot read, and the level that each command needs.
+//! Feature levels: the formats that a build writes and earlier builds cannot read, and the level
+//! that each command needs.
 
 use crate::{Command, Outcome, Refusal, Revision};
 
@@ -26,7 +27,8 @@ pub enum Feature {
     Premises = 9,
     /// A write may carry a client's request id.
     RequestIds = 10,
-    /// A request id names its tenant, and has a keyed digest. Level 10 applies such a write, but would refuse its retry.
+    /// A request id names its tenant, and has a keyed digest. Level 10 applies such a write, but
+    /// would refuse its retry.
     KeyedRequestIds = 11,
 }
 
@@ -39,7 +41,8 @@ const UNREACHABLE: Revision = Revision::MAX;
 impl Command {
     /// The lowest level whose builds can read this command.
     pub fn feature(&self) -> Feature {
-        // A loop, because Rust 1.95 miscompiles the recursion in optimized builds: plain commands come out as `History`.
+        // A loop, because Rust 1.95 miscompiles the recursion in optimized builds: plain commands
+        // come out as `History`.
         let mut command = self;
         let mut highest = command.outer_feature();
         while let Self::Attributed(_, inner)
@@ -75,9 +78,10 @@ impl Command {
         }
     }
 
-    /// This command in a form that builds of `level` can read. An attribution is dropped. Any other command above the level
-    /// becomes one that is always refused. The refusal goes through the log because an earlier copy may have been applied:
-    /// then the retry window returns that copy's outcome.
+    /// This command in a form that builds of `level` can read. An attribution is dropped. Any other
+    /// command above the level becomes one that is always refused. The refusal goes through the log
+    /// because an earlier copy may have been applied: then the retry window returns that copy's
+    /// outcome.
     #[must_use]
     pub fn lowered_to(self, level: u32) -> Self {
         match self {
@@ -89,7 +93,8 @@ impl Command {
 }
 
 impl Outcome {
-    /// Turns the refusal of a [lowered](Command::lowered_to) command into a conflict, on which its proposer builds it again.
+    /// Turns the refusal of a [lowered](Command::lowered_to) command into a conflict, on which its
+    /// proposer builds it again.
     pub fn map_lowered_to_conflict(&mut self) {
         if matches!(self, Self::Refused(Refusal::BadCompaction { requested: UNREACHABLE, .. })) {
             *self = Self::Refused(Refusal::FALSE_PREMISE);

@@ -9,6 +9,7 @@ pub struct RequestId {
     pub user: u64,
     /// The user together with the id.
     pub key: [u8; 16],
-    /// The request, which a retry must repeat. From level 11 on, the digest is keyed and covers the user's UID.
+    /// The request, which a retry must repeat. From level 11 on, the digest is keyed and covers the
+    /// user's UID.
     pub content: [u8; 16],
 }

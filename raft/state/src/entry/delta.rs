@@ -1,7 +1,8 @@
 //! Deltas: a version as pieces of another one, and the bytes between them.
 //!
-//! A delta is a series of steps: the offset and the length of a piece of the base, then a length and so many bytes of its own.
-//! Numbers are 32 bits, little-endian. The history of objects stores deltas, so this format lasts.
+//! A delta is a series of steps: the offset and the length of a piece of the base, then a length
+//! and so many bytes of its own. Numbers are 32 bits, little-endian. The history of objects stores
+//! deltas, so this format lasts.
 
 use memchr::memmem;
 
@@ -11,13 +12,16 @@ const PIECE_BYTES_MIN: usize = 24;
 /// A difference of up to so many bytes is first taken for a replacement by as many.
 const REPLACED_BYTES_MAX: usize = 128;
 
-/// Most pieces lie within so many bytes, where comparing at each place takes less time than preparing a search.
+/// Most pieces lie within so many bytes, where comparing at each place takes less time than
+/// preparing a search.
 const NEAR_BYTES: usize = 64;
 
-/// The search for pieces ends when it has passed over the base so many times: unlike versions cost little more than a copy.
+/// The search for pieces ends when it has passed over the base so many times: unlike versions cost
+/// little more than a copy.
 const PASSES_MAX: usize = 8;
 
-/// The delta that makes `target` of `base`; `None` when it would be more than half as long as `target`.
+/// The delta that makes `target` of `base`; `None` when it would be more than half as long as
+/// `target`.
 pub(crate) fn encode(base: &[u8], target: &[u8]) -> Option<Vec<u8>> {
     let mut length = common_prefix(base, target);
     let suffix = common_suffix(&base[length..], &target[length..]);
@@ -53,7 +57,8 @@ pub(crate) fn apply(base: &[u8], mut delta: &[u8], target: &mut Vec<u8>) -> Opti
     Some(())
 }
 
-/// No log entry is larger. A delta from a backup may be anything, and one step copies the whole base.
+/// No log entry is larger. A delta from a backup may be anything, and one step copies the whole
+/// base.
 const TARGET_BYTES_MAX: usize = 64 << 20;
 
 fn push_step(delta: &mut Vec<u8>, from: usize, length: usize, own: &[u8]) -> Option<()> {
@@ -70,7 +75,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Where the next piece from `at` on begins, in the base and in the target. It is most likely to follow `from`.
+    /// Where the next piece from `at` on begins, in the base and in the target. It is most likely
+    /// to follow `from`.
     fn next_piece(&mut self, from: usize, target: &[u8], at: usize) -> Option<(usize, usize)> {
         if let Some(skipped) = replaced_length(&self.base[from..], &target[at..]) {
             return Some((from + skipped, at + skipped));
@@ -104,7 +110,8 @@ impl Search<'_> {
     }
 }
 
-/// Where both go on alike after a few bytes. Most differences keep their length (ids, times, generated names), and need no search.
+/// Where both go on alike after a few bytes. Most differences keep their length (ids, times,
+/// generated names), and need no search.
 fn replaced_length(a: &[u8], b: &[u8]) -> Option<usize> {
     (0..REPLACED_BYTES_MAX).step_by(8).find_map(|at| {
         let pieces = (a.get(at..)?.first_chunk::<PIECE_BYTES_MIN>()?, b.get(at..)?.first_chunk()?);

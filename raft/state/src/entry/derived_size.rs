@@ -1,7 +1,8 @@
-//! The size of the derived data that counts with the store: what controllers, scheduler, authorizers and admission keep of an
-//! object for as long as it exists.
+//! The size of the derived data that counts with the store: what controllers, scheduler,
+//! authorizers and admission keep of an object for as long as it exists.
 //!
-//! It is estimated from the object's JSON alone, so it is equal on all members. What lives in the bounded cache does not count.
+//! It is estimated from the object's JSON alone, so it is equal on all members. What lives in the
+//! bounded cache does not count.
 
 use std::sync::LazyLock;
 
@@ -15,7 +16,8 @@ const DECODED: Weight = Weight::new(64, 1);
 const DECODED_TWICE: Weight = Weight::new(128, 2);
 /// Structs of strings.
 const STRUCTS: Weight = Weight::new(40, 1);
-/// An entry in the indexes of controllers, scheduler and Node authorizer, for a reference of three values.
+/// An entry in the indexes of controllers, scheduler and Node authorizer, for a reference of three
+/// values.
 const CLAIM: Weight = Weight::new(300, 4);
 /// An edge in the Node authorizer's graph, with the names of namespace and node.
 const REFERENCE: Weight = Weight::new(40, 1);
@@ -116,8 +118,8 @@ const CLUSTER_ROLE: Weight =
 /// A subject has five values, and an entry in the index with the reason for its decisions.
 const BINDING: Weight = Weight::only(&[METADATA, ("subjects", Weight::new(24, 2))]);
 
-/// The API and the controllers each keep a definition without its schemas. A version's name stands for its kind, its slots
-/// and its share of an APIService.
+/// The API and the controllers each keep a definition without its schemas. A version's name stands
+/// for its kind, its slots and its share of an APIService.
 const DEFINITION: Weight = Weight::new(64, 2).except(&[
     METADATA,
     (
@@ -146,10 +148,12 @@ const POD_FREE_BYTES: u64 = 2560;
 const REPLICA_FREE_BYTES: u64 = 5120;
 /// What is free for a ConfigMap or a Secret: the metadata with one owner.
 const CONFIGURATION_FREE_BYTES: u64 = 1536;
-/// What is free for an object that the masters create in every cluster. It is a part of their base memory.
+/// What is free for an object that the masters create in every cluster. It is a part of their base
+/// memory.
 const DEFAULT_OBJECT_FREE_BYTES: u64 = 64 << 10;
 
-/// Whether an object has the mark of a default one. Only an administrator can put that on a cluster-scoped object.
+/// Whether an object has the mark of a default one. Only an administrator can put that on a
+/// cluster-scoped object.
 fn is_default_object(group: &[u8], plural: &[u8], json: &[u8]) -> bool {
     let mark = match (group, plural) {
         (b"rbac.authorization.k8s.io", b"clusterroles" | b"clusterrolebindings") => {
@@ -198,8 +202,8 @@ fn weight_of(group: &[u8], plural: &[u8]) -> Option<Weight> {
     })
 }
 
-/// What an object counts beside its key and JSON. The memory outside the pools has room for a quarter of the stored bytes, and
-/// for half of a pod's, which share memory with their siblings.
+/// What an object counts beside its key and JSON. The memory outside the pools has room for a
+/// quarter of the stored bytes, and for half of a pod's, which share memory with their siblings.
 pub fn derived_bytes(key: &[u8], json: &[u8]) -> u64 {
     static OWNED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""ownerReferences""#));
     static FINALIZED: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(r#""finalizers""#));
@@ -239,8 +243,8 @@ fn pod_excess(bytes: u64, json: &[u8]) -> u64 {
 pub(super) struct BaseWeight(Option<u32>);
 
 impl BaseWeight {
-    /// [`derived_bytes`] of a sibling of `base`. The pods of one template differ only in names, ids and times. That bounds their
-    /// weight, and where even the bound is free, they need no scan.
+    /// [`derived_bytes`] of a sibling of `base`. The pods of one template differ only in names, ids
+    /// and times. That bounds their weight, and where even the bound is free, they need no scan.
     pub(super) fn sibling_bytes(&mut self, base: &[u8], key: &[u8], json: &[u8]) -> u64 {
         if key.starts_with(b"/registry/core/pods/")
             && let Some(growth) = string_growth(base, json)

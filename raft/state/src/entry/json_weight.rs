@@ -54,7 +54,8 @@ impl Weight {
     }
 }
 
-/// The bytes by which strings have grown, if two objects differ only in strings that are the values of fields.
+/// The bytes by which strings have grown, if two objects differ only in strings that are the values
+/// of fields.
 pub(super) fn string_growth(mut old: &[u8], mut new: &[u8]) -> Option<u64> {
     let mut growth = 0;
     loop {
@@ -62,7 +63,8 @@ pub(super) fn string_growth(mut old: &[u8], mut new: &[u8]) -> Option<u64> {
         if equal == old.len() && equal == new.len() {
             return Some(growth as u64);
         }
-        // In JSON, a quote after a letter closes a string. So the quote after the colon opens a value.
+        // In JSON, a quote after a letter closes a string. So the quote after the colon opens a
+        // value.
         let quote = memchr::memrchr(b'"', &new[..equal])?;
         if !matches!(new[..quote], [.., letter, b'"', b':'] if letter.is_ascii_alphabetic()) {
             return None;
@@ -167,14 +169,15 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// What follows the closing quote of a string that has begun. Most strings are too short to pay for a call of `memchr`, so their
-/// first words are searched here.
+/// What follows the closing quote of a string that has begun. Most strings are too short to pay for
+/// a call of `memchr`, so their first words are searched here.
 #[inline(always)]
 fn after_string(string: &[u8]) -> Option<&[u8]> {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     let Some(head) = string.first_chunk::<32>() else { return after_any_string(string) };
     for (index, word) in head.as_chunks::<8>().0.iter().enumerate() {
-        // Quotes become zeros, and the first zero is the first byte in which the subtraction sets the highest bit.
+        // Quotes become zeros, and the first zero is the first byte in which the subtraction sets
+        // the highest bit.
         let word = u64::from_le_bytes(*word) ^ (ONES * u64::from(b'"'));
         let quotes = word.wrapping_sub(ONES) & !word & (ONES << 7);
         if quotes != 0 {

@@ -1,12 +1,13 @@
-//! Objects without their managedFields, which take nearly half of the time to parse a pod, even if they are only passed over.
+//! Objects without their managedFields, which take nearly half of the time to parse a pod, even if
+//! they are only passed over.
 
 use std::ops::Range;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 
-/// The field with the comma before it, found without parsing. In JSON, a quote between a comma and a letter opens a string, so
-/// the punctuation before it is in none.
+/// The field with the comma before it, found without parsing. In JSON, a quote between a comma and
+/// a letter opens a string, so the punctuation before it is in none.
 pub(crate) fn find(json: &[u8]) -> Option<Range<usize>> {
     static FIELD: LazyLock<Finder<'static>> =
         LazyLock::new(|| Finder::new(r#","managedFields":["#));

@@ -1,8 +1,9 @@
-//! Siblings share their bytes in memory: the pods of a ReplicaSet, their Events, and nodes differ in little more than their names.
+//! Siblings share their bytes in memory: the pods of a ReplicaSet, their Events, and nodes differ
+//! in little more than their names.
 //!
-//! An object is kept as a delta of an earlier sibling, its base, where that takes less than half of its bytes. Nothing stored or
-//! replicated depends on it. A base stays in memory for as long as one object refers to it, so at worst objects take one and a half
-//! times their bytes.
+//! An object is kept as a delta of an earlier sibling, its base, where that takes less than half of
+//! its bytes. Nothing stored or replicated depends on it. A base stays in memory for as long as one
+//! object refers to it, so at worst objects take one and a half times their bytes.
 
 use std::sync::{Arc, Weak};
 
@@ -11,10 +12,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::derived_size::BaseWeight;
 use super::{Entry, SharedValue, StoredValue, delta};
 
-/// So many bases are remembered: enough for the shapes of a thousand workloads that change at the same time.
+/// So many bases are remembered: enough for the shapes of a thousand workloads that change at the
+/// same time.
 const SLOTS: usize = 8192;
 
-/// Objects whose lengths differ by more than this have other shapes, as a pending and a running pod.
+/// Objects whose lengths differ by more than this have other shapes, as a pending and a running
+/// pod.
 const SHAPE_BYTES: usize = 256;
 
 /// Larger objects are few, and the search for equal pieces would delay apply.
@@ -36,8 +39,8 @@ impl Siblings {
         self.insert(entry, false)
     }
 
-    /// As [`Siblings::share`], and a delta keeps its [`Entry::derived_bytes`]. A load does without: most versions that it reads
-    /// may be replaced ones, which never count.
+    /// As [`Siblings::share`], and a delta keeps its [`Entry::derived_bytes`]. A load does without:
+    /// most versions that it reads may be replaced ones, which never count.
     pub(crate) fn share_and_weigh(&mut self, entry: Entry) -> Arc<Entry> {
         self.insert(entry, true)
     }

@@ -1,7 +1,8 @@
 //! A persistent B+ tree of entries, ordered by their keys.
 //!
-//! A clone is O(1), and a change copies the nodes on its path that a clone still holds. Entries have their keys, so a leaf is only
-//! pointers to them: that takes a quarter of the memory of a general map, and a copy touches half as many reference counts.
+//! A clone is O(1), and a change copies the nodes on its path that a clone still holds. Entries
+//! have their keys, so a leaf is only pointers to them: that takes a quarter of the memory of a
+//! general map, and a copy touches half as many reference counts.
 
 mod diff;
 
@@ -16,7 +17,8 @@ use crate::entry::Entry;
 /// Wider nodes take longer to copy, narrower ones more memory.
 const WIDTH_MAX: usize = 32;
 
-/// Well below half of the most, so that a key that comes and goes does not split and merge a node each time.
+/// Well below half of the most, so that a key that comes and goes does not split and merge a node
+/// each time.
 const WIDTH_MIN: usize = 8;
 
 /// The live entries of some keys.
@@ -36,7 +38,8 @@ enum Node {
 
 #[derive(Clone)]
 struct Branch {
-    /// The keys of child `n` are below separator `n`, and those of later children are not. Copies of the branch share them.
+    /// The keys of child `n` are below separator `n`, and those of later children are not. Copies
+    /// of the branch share them.
     separators: Arc<[Arc<[u8]>]>,
     children: Vec<Arc<Node>>,
 }
@@ -76,8 +79,8 @@ impl EntryTree {
         }
     }
 
-    /// Returns the entry that had the same key. Ascending keys need no search of their own: a new entry takes along those that
-    /// follow it, while its leaf has room.
+    /// Returns the entry that had the same key. Ascending keys need no search of their own: a new
+    /// entry takes along those that follow it, while its leaf has room.
     pub(crate) fn insert(
         &mut self,
         entry: Arc<Entry>,
@@ -146,7 +149,8 @@ impl EntryTree {
         range
     }
 
-    /// The entry before and after, of every key that differs, in key order. Nodes that both share are not entered.
+    /// The entry before and after, of every key that differs, in key order. Nodes that both share
+    /// are not entered.
     pub(crate) fn changes_since<'a>(&'a self, old: &'a Self) -> Diff<'a> {
         Diff::new(old.root.as_ref(), self.root.as_ref())
     }
@@ -158,7 +162,8 @@ impl fmt::Debug for EntryTree {
     }
 }
 
-/// As [`slice::binary_search_by`], but with branches: the processor then fetches the next key while it compares one.
+/// As [`slice::binary_search_by`], but with branches: the processor then fetches the next key while
+/// it compares one.
 fn search_by<T>(items: &[T], key: &[u8], key_of: impl Fn(&T) -> &[u8]) -> Result<usize, usize> {
     let (mut low, mut high) = (0, items.len());
     while low < high {

@@ -1,10 +1,12 @@
 //! A sparse index of stored versions by key, for reads at old revisions.
 //!
-//! Each stored version names the one that it superseded. A read follows that chain back from the nearest later version that it
-//! knows: one in this index, or the live one. The index has every deletion, because no live version leads to a deleted key, and
-//! enough updates to keep the walk short. It is built when the state is loaded, and is neither stored nor hashed.
+//! Each stored version names the one that it superseded. A read follows that chain back from the
+//! nearest later version that it knows: one in this index, or the live one. The index has every
+//! deletion, because no live version leads to a deleted key, and enough updates to keep the walk
+//! short. It is built when the state is loaded, and is neither stored nor hashed.
 //!
-//! A full index drops its older versions. A read at such a revision scans the stored changes that the index lacks.
+//! A full index drops its older versions. A read at such a revision scans the stored changes that
+//! the index lacks.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,11 +14,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::{KeyRange, Revision, RevisionKey, VersionRecord};
 
-/// One in this many versions of a key is indexed: a walk takes well below a millisecond, and an update about two bytes of memory.
+/// One in this many versions of a key is indexed: a walk takes well below a millisecond, and an
+/// update about two bytes of memory.
 const STRIDE: u64 = 16;
-/// Every update of this size is indexed: it is larger than a block on disk, so that reading past it is slow.
+/// Every update of this size is indexed: it is larger than a block on disk, so that reading past it
+/// is slow.
 const LARGE_BYTES: usize = 32 << 10;
-/// The number of keys that a reader or the pruning visits while it holds the lock, which apply needs too.
+/// The number of keys that a reader or the pruning visits while it holds the lock, which apply
+/// needs too.
 const KEYS_PER_LOCK: usize = 1024;
 /// The index takes one part in this many of a master's memory: 170,000 deleted keys for each GiB.
 const MEMORY_SHARE: usize = 32;
@@ -34,7 +39,8 @@ pub struct IndexedVersion {
     pub create_revision: Revision,
 }
 
-/// The index. The state and all of its snapshots share it, so it may have versions that are newer than a snapshot.
+/// The index. The state and all of its snapshots share it, so it may have versions that are newer
+/// than a snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct VersionIndex(Arc<Mutex<Versions>>);
 
@@ -44,7 +50,8 @@ struct Versions {
     by_key: BTreeMap<Arc<[u8]>, Vec<IndexedVersion>>,
     /// The compaction floor.
     floor: Revision,
-    /// Versions up to this revision may have been pruned. It is above the floor when the index has been full.
+    /// Versions up to this revision may have been pruned. It is above the floor when the index has
+    /// been full.
     dropped: Revision,
     bytes: usize,
     /// `None` until the cluster's metadata is known.
@@ -134,7 +141,8 @@ impl VersionIndex {
         }
     }
 
-    /// Drops some of the versions up to the compaction floor. Returns whether keys are left to visit.
+    /// Drops some of the versions up to the compaction floor. Returns whether keys are left to
+    /// visit.
     pub(crate) fn prune_some(&self, floor: Revision) -> bool {
         let index = &mut *self.lock();
         index.floor = floor;
@@ -142,8 +150,8 @@ impl VersionIndex {
         index.prune_some()
     }
 
-    /// For each key of a range that existed at `revision`, its first indexed version after that revision and up to `latest`, in key
-    /// order. `None` when `revision` is compacted.
+    /// For each key of a range that existed at `revision`, its first indexed version after that
+    /// revision and up to `latest`, in key order. `None` when `revision` is compacted.
     pub(crate) fn first_after(
         &self,
         keys: &KeyRange,

@@ -1,7 +1,8 @@
 //! Chains: the changes of a key between two rows of its index.
 //!
-//! Each change names the one before it, and most keep the version that they replaced as a delta of the one that they wrote. So a
-//! reader begins at the next change that has a whole version, or at the live object, and walks back.
+//! Each change names the one before it, and most keep the version that they replaced as a delta of
+//! the one that they wrote. So a reader begins at the next change that has a whole version, or at
+//! the live object, and walks back.
 
 use super::rows::{self, BY_KEY, Rows, Unreadable, index_key, seek_revision};
 use super::{Change, Replaced, has_heartbeats};
@@ -24,7 +25,8 @@ pub(super) struct Chain {
 }
 
 impl Chain {
-    /// Reads the chain, unless this is it. All changes of the key above `after` must have been recorded.
+    /// Reads the chain, unless this is it. All changes of the key above `after` must have been
+    /// recorded.
     pub(super) fn seek(
         &mut self,
         rows: &mut dyn Rows,

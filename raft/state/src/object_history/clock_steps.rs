@@ -1,4 +1,5 @@
-//! Clock steps: the revisions at which the history's time goes back, because a clock was wrong or has been corrected.
+//! Clock steps: the revisions at which the history's time goes back, because a clock was wrong or
+//! has been corrected.
 //!
 //! Between two steps times only rise, so a search by time looks at each such range separately.
 

@@ -1,10 +1,12 @@
 //! The history of objects: an undo log on disk, with the time and the author of each change.
 //!
-//! A change keeps the version that it replaced. The state at a past revision is therefore the live state, but for the keys
-//! that have changed since: of those, the first later change has the version. So a creation copies no object, objects that
-//! never change need no row, and the oldest changes can be dropped at any time.
+//! A change keeps the version that it replaced. The state at a past revision is therefore the live
+//! state, but for the keys that have changed since: of those, the first later change has the
+//! version. So a creation copies no object, objects that never change need no row, and the oldest
+//! changes can be dropped at any time.
 //!
-//! The rows are no part of the state's hash, and builds below feature level 7 neither read nor write them.
+//! The rows are no part of the state's hash, and builds below feature level 7 neither read nor
+//! write them.
 
 mod chain;
 mod clock_steps;
@@ -31,7 +33,8 @@ use crate::version_record::{RevisionKey, VersionRecord};
 /// The key prefix of Namespaces. Each is part of its own history.
 const NAMESPACES: &[u8] = b"/registry/core/namespaces/";
 
-/// The key prefixes of Nodes and Secrets. Some of their updates are left out, so a change does not lead to the one before it.
+/// The key prefixes of Nodes and Secrets. Some of their updates are left out, so a change does not
+/// lead to the one before it.
 const WITH_HEARTBEATS: [&[u8]; 2] = [b"/registry/core/nodes/", b"/registry/core/secrets/"];
 
 /// One change of one object.
@@ -58,7 +61,8 @@ pub struct Change {
 /// How a [`Change`] keeps the version that it replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Replaced {
-    /// There was none. In a [`HistoryDelta`] also an encrypted one: memory does not have its stored form.
+    /// There was none. In a [`HistoryDelta`] also an encrypted one: memory does not have its stored
+    /// form.
     Nothing,
     /// As it was stored.
     Whole(VersionRecord),
@@ -79,7 +83,8 @@ pub enum Operation {
     Purged,
 }
 
-/// What history covers. Only commands change it, so it is the same on all members, but for [`Coverage::has_gap`].
+/// What history covers. Only commands change it, so it is the same on all members, but for
+/// [`Coverage::has_gap`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Coverage {
     /// Whether changes are recorded.
@@ -88,8 +93,8 @@ pub struct Coverage {
     pub floor: Revision,
     /// The time of the floor; `None` after a gap, until a command brings a time.
     pub floor_time_ms: Option<i64>,
-    /// This member's floor may be above that of the others: an older build has applied entries to its state, or it has
-    /// dropped changes while no command could.
+    /// This member's floor may be above that of the others: an older build has applied entries to
+    /// its state, or it has dropped changes while no command could.
     pub has_gap: bool,
     /// The key prefixes of the resources that are left out.
     pub excluded: Vec<Bytes>,

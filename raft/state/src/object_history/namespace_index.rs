@@ -1,5 +1,5 @@
-//! The index by namespace. It is written for many changes at once, with one row for each namespace; readers find later changes by
-//! looking at all of them.
+//! The index by namespace. It is written for many changes at once, with one row for each namespace;
+//! readers find later changes by looking at all of them.
 
 use std::collections::BTreeMap;
 

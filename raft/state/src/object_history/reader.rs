@@ -1,4 +1,5 @@
-//! Reads of the history: changes in order, and objects at a past revision. Each call is a bounded number of seeks.
+//! Reads of the history: changes in order, and objects at a past revision. Each call is a bounded
+//! number of seeks.
 
 use std::sync::Arc;
 
@@ -13,7 +14,8 @@ use crate::entry::Entry;
 use crate::keyring::Keyring;
 use crate::snapshot::Snapshot;
 
-/// Bounds a search by time: masters whose clocks differ by minutes make the time go back with every other write.
+/// Bounds a search by time: masters whose clocks differ by minutes make the time go back with every
+/// other write.
 const PASSES_MAX: usize = 16;
 
 /// The changes that a reader walks.
@@ -32,7 +34,8 @@ pub enum Scope<'a> {
 pub enum PastVersion {
     /// It did not exist.
     Absent,
-    /// Its version. That of an object with heartbeats may be a later one that differs in them alone.
+    /// Its version. That of an object with heartbeats may be a later one that differs in them
+    /// alone.
     Present(Arc<Entry>),
     /// It is encrypted with a key that the cluster no longer has.
     NotDecryptable,
@@ -70,12 +73,14 @@ impl<'a> HistoryReader<'a> {
         self.progress
     }
 
-    /// Whether history is on, and has every change above the floor. Without that, no other answer is true.
+    /// Whether history is on, and has every change above the floor. Without that, no other answer
+    /// is true.
     pub fn is_whole(&self) -> bool {
         self.coverage.is_on && self.progress.revision >= self.live.revision()
     }
 
-    /// Whether a change is to be shown: it is not purged, and its resource has history at its revision.
+    /// Whether a change is to be shown: it is not purged, and its resource has history at its
+    /// revision.
     pub fn covers(&self, change: &Change) -> bool {
         change.operation != Operation::Purged
             && self.coverage.floor_of(&change.key).is_some_and(|floor| change.revision > floor)
@@ -102,7 +107,8 @@ impl<'a> HistoryReader<'a> {
         Ok(found.filter(|change| change.revision <= self.live.revision()))
     }
 
-    /// The first revisions above `after` at which the changes of a key can be cut into parts that are read independently.
+    /// The first revisions above `after` at which the changes of a key can be cut into parts that
+    /// are read independently.
     pub fn cuts(
         &mut self,
         key: &[u8],
@@ -197,7 +203,8 @@ impl<'a> HistoryReader<'a> {
         Ok(row.is_some_and(|(revision, _)| revision < before))
     }
 
-    /// The first key with a prefix, and above `after`, that is live or in the index, which has every deletion.
+    /// The first key with a prefix, and above `after`, that is live or in the index, which has
+    /// every deletion.
     pub fn next_key(
         &mut self,
         prefix: &[u8],
@@ -217,14 +224,15 @@ impl<'a> HistoryReader<'a> {
             .min())
     }
 
-    /// The highest revision that has all changes up to a time, and no later one. There are several if the clock has shown that
-    /// time more than once.
+    /// The highest revision that has all changes up to a time, and no later one. There are several
+    /// if the clock has shown that time more than once.
     pub fn revisions_at(&mut self, time_ms: i64) -> Result<Vec<Revision>, Unreadable> {
         let newest = self.live.revision();
         let mut after = self.coverage.floor;
         let mut start_ms = self.coverage.floor_time_ms.unwrap_or(time_ms).min(time_ms);
         let mut smallest_step_ms = u64::MAX;
-        // Each revision at which the clock has passed the time, with the pause between the changes around it.
+        // Each revision at which the clock has passed the time, with the pause between the changes
+        // around it.
         let mut passes = Vec::new();
         while passes.len() < PASSES_MAX {
             // A step directly above the floor leaves the first range empty.
@@ -244,7 +252,8 @@ impl<'a> HistoryReader<'a> {
                 .push((revision, end_ms.abs_diff(last.map_or(start_ms, |change| change.time_ms))));
 
             let Some(step) = step else {
-                // A wrong clock jumps forward as far as it steps back, and has never shown the times that it skipped.
+                // A wrong clock jumps forward as far as it steps back, and has never shown the
+                // times that it skipped.
                 if passes.iter().any(|(_, pause_ms)| *pause_ms < smallest_step_ms) {
                     passes.retain(|(_, pause_ms)| *pause_ms < smallest_step_ms);
                 }

@@ -12,14 +12,15 @@ use crate::command::{Attribution, HistoryCommand};
 use crate::entry::Entry;
 use crate::event::Event;
 
-/// Times do not go back by less than this: masters' clocks differ, and proposals overtake each other. A larger step is a clock
-/// that was wrong, and must not stay in all later changes.
+/// Times do not go back by less than this: masters' clocks differ, and proposals overtake each
+/// other. A larger step is a clock that was wrong, and must not stay in all later changes.
 const SKEW_MAX_MS: i64 = 60_000;
 
 /// What a change counts for beside its texts: its numbers, and its share of the indexes.
 const OVERHEAD_BYTES: usize = 128;
 
-/// The index by namespace is written after changes of this size. A reader of a namespace's latest changes looks at all of them.
+/// The index by namespace is written after changes of this size. A reader of a namespace's latest
+/// changes looks at all of them.
 const UNINDEXED_BYTES_MAX: u64 = 1 << 20;
 
 /// All that history keeps in memory.

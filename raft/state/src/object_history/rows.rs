@@ -44,7 +44,8 @@ pub type Row<'a> = (&'a [u8], &'a [u8]);
 
 /// The rows as they were at one instant.
 pub trait Rows {
-    /// The first row whose key is not below `from`. One with another first byte may be missed. May block.
+    /// The first row whose key is not below `from`. One with another first byte may be missed. May
+    /// block.
     ///
     /// # Errors
     /// When the disk fails.
@@ -87,8 +88,8 @@ pub fn floor_in(value: &[u8]) -> Result<Revision, Unreadable> {
     Ok(decode::<Coverage>(value)?.floor)
 }
 
-/// The key of an index row. The bytes of the name, which is UTF-8, are raised by one: so none is the 0 that ends it, and the
-/// order stays.
+/// The key of an index row. The bytes of the name, which is UTF-8, are raised by one: so none is
+/// the 0 that ends it, and the order stays.
 pub(super) fn index_key(index: u8, name: &[u8], revision: Revision) -> Vec<u8> {
     let mut key = Vec::with_capacity(name.len() + 10);
     index_key_in(&mut key, index, name, revision);
@@ -110,7 +111,8 @@ pub(super) fn indexed_name(index: u8, key: &[u8]) -> Option<Vec<u8>> {
     Some(name.iter().map(|byte| byte.wrapping_sub(1)).collect())
 }
 
-/// The first row from `from` on whose key differs from it in the revision alone: that revision, and the value.
+/// The first row from `from` on whose key differs from it in the revision alone: that revision, and
+/// the value.
 pub(super) fn seek_revision<'a>(
     rows: &'a mut dyn Rows,
     from: &[u8],

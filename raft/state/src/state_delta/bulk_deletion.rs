@@ -1,7 +1,7 @@
 //! Bulk deletions: many keys that one command deletes, held as one pointer each.
 //!
-//! The events and records of a range would take several times its memory. They are made one at a time when they are written or
-//! published, and equal those of any other deletion.
+//! The events and records of a range would take several times its memory. They are made one at a
+//! time when they are written or published, and equal those of any other deletion.
 
 use std::sync::Arc;
 

@@ -1,17 +1,20 @@
 //! The memory budget: how the store's size is counted, and which writes a full store accepts.
 //!
-//! Every member holds all live entries in memory. The size counts their bytes and not the process's, so it is equal on all members
-//! and falls with each deletion. The proposer checks the budget; apply does not.
+//! Every member holds all live entries in memory. The size counts their bytes and not the
+//! process's, so it is equal on all members and falls with each deletion. The proposer checks the
+//! budget; apply does not.
 
 use crate::store::derived_size::derived_bytes;
 use crate::store::{RefusalReason, WriteRefusal};
 use crate::txn::{Op, Txn};
 use crate::{Action, Command, Entry, Expect, ObjectCommand, Payload, Snapshot};
 
-/// What an entry or a lease takes beside its key and value: the struct, its allocations, and its place in a tree.
+/// What an entry or a lease takes beside its key and value: the struct, its allocations, and its
+/// place in a tree.
 pub(crate) const OVERHEAD_BYTES: u64 = 160;
 
-/// What a busy master takes with an empty store: code, the watch cache, and the buffers of log and state.
+/// What a busy master takes with an empty store: code, the watch cache, and the buffers of log and
+/// state.
 const BASE_BYTES: u64 = 64 << 20;
 
 /// Growth by a longer number or a deletion timestamp.
@@ -25,7 +28,8 @@ const STATUS_OBJECT_BYTES_MAX: usize = 64 << 10;
 
 const LEASES: &str = "/registry/coordination.k8s.io/leases/";
 
-/// A Lease with a long holder's name and two field managers. Up to this size any client can renew or take one.
+/// A Lease with a long holder's name and two field managers. Up to this size any client can renew
+/// or take one.
 const LEASE_BYTES_MAX: usize = 2 << 10;
 
 /// What an administrator creates to stop a writer.
@@ -38,8 +42,8 @@ const POLICY_PREFIXES: [&str; 6] = [
     "/registry/networking.k8s.io/networkpolicies/",
 ];
 
-/// Why a write of an object may grow a full store. Other writes stop at half of the tenth above the budget, so that a tenant
-/// cannot use up the room for an administrator's remedies.
+/// Why a write of an object may grow a full store. Other writes stop at half of the tenth above the
+/// budget, so that a tenant cannot use up the room for an administrator's remedies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exemption {
     /// It marks the object as terminating, and changes nothing else.
@@ -59,19 +63,21 @@ pub struct MemoryUsage {
     pub budget_bytes: u64,
 }
 
-/// The budget for members with this much memory. A member holds two states while it installs a snapshot, and the allocator adds up
-/// to a quarter to each: hence two fifths. A member with hardly more than the base still gets an eighth.
+/// The budget for members with this much memory. A member holds two states while it installs a
+/// snapshot, and the allocator adds up to a quarter to each: hence two fifths. A member with hardly
+/// more than the base still gets an eighth.
 pub fn default_budget(memory_bytes: u64) -> u64 {
     (memory_bytes.saturating_sub(BASE_BYTES) / 5 * 2).max(memory_bytes / 8)
 }
 
-/// What an entry counts. Bytes shared with siblings count in full, which leaves room for the controllers' caches.
+/// What an entry counts. Bytes shared with siblings count in full, which leaves room for the
+/// controllers' caches.
 pub fn entry_bytes(entry: &Entry) -> u64 {
     (entry.key.len() + entry.value_len()) as u64 + OVERHEAD_BYTES + entry.derived_bytes()
 }
 
-/// The growth of an object's derived data, as the bytes of JSON that usually cause as much. Without it, an update of the same
-/// length could turn one long string into thousands of fields.
+/// The growth of an object's derived data, as the bytes of JSON that usually cause as much. Without
+/// it, an update of the same length could turn one long string into thousands of fields.
 fn derived_growth(old: &Entry, new: &Payload) -> usize {
     /// Short labels have about this ratio.
     const DERIVED_PER_STORED_BYTE: u64 = 16;
@@ -192,7 +198,8 @@ fn has_prefix(key: &[u8], prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| key.starts_with(prefix.as_bytes()))
 }
 
-/// Whether the cluster needs this new object to run: a node's Lease, or what a new leader creates before it starts the controllers.
+/// Whether the cluster needs this new object to run: a node's Lease, or what a new leader creates
+/// before it starts the controllers.
 fn is_system_object(write: &ObjectCommand) -> bool {
     let parts: Vec<&[u8]> = write.key.split(|byte| *byte == b'/').skip(3).collect();
     let is_by_manager = write.epoch.is_some();

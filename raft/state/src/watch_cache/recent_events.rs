@@ -1,7 +1,9 @@
-//! The events that the watch cache keeps in memory: one ring for all keys, and one for each resource.
+//! The events that the watch cache keeps in memory: one ring for all keys, and one for each
+//! resource.
 //!
-//! The rings share their entries. With its resource's ring, a watcher skips the events of other resources, and a busy resource does not
-//! send it to the disk: the Leases of 5,000 nodes fill a ring in half of the time between two bookmarks.
+//! The rings share their entries. With its resource's ring, a watcher skips the events of other
+//! resources, and a busy resource does not send it to the disk: the Leases of 5,000 nodes fill a
+//! ring in half of the time between two bookmarks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,18 +13,22 @@ use bytes::Bytes;
 use crate::snapshot::partition;
 use crate::{Event, Revision};
 
-/// The size of the ring of all keys, and of all resources' rings together. A watcher that is further behind reads the disk.
+/// The size of the ring of all keys, and of all resources' rings together. A watcher that is
+/// further behind reads the disk.
 const BYTES_MAX: usize = 16 << 20;
-/// Each of the two takes at most one part in this many of a master's memory, which matters below 1 GiB.
+/// Each of the two takes at most one part in this many of a master's memory, which matters below
+/// 1 GiB.
 const MEMORY_SHARE: usize = 64;
 /// The least that an event counts for, so that a ring has at most 16,384.
 const EVENT_BYTES_MIN: usize = 1 << 10;
-/// The number of events that stay however old they are: enough for watches that reconnect to an idle member.
+/// The number of events that stay however old they are: enough for watches that reconnect to an
+/// idle member.
 const EVENTS_MIN: usize = 256;
 /// More resources than a cluster has. Clients of etcd's API can make any number.
 const RESOURCES_MAX: usize = 4096;
 
-/// The version that a put has written is either live, or the previous version of a later event. So it does not count twice.
+/// The version that a put has written is either live, or the previous version of a later event. So
+/// it does not count twice.
 fn event_bytes(event: &Event) -> usize {
     let written = event.entry.value_len();
     let previous = event.previous.as_ref().map_or(0, |previous| previous.value_len());
@@ -89,7 +95,8 @@ impl RecentEvents {
         self.all.events.back().map_or(self.all.floor, |newest| newest.revision)
     }
 
-    /// All events of a prefix above a revision, possibly among others. `None` when some have been dropped.
+    /// All events of a prefix above a revision, possibly among others. `None` when some have been
+    /// dropped.
     pub(super) fn after(
         &self,
         prefix: &[u8],

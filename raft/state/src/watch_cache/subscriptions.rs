@@ -1,7 +1,9 @@
-//! Subscriptions: the prefixes whose cursors have taken all events, indexed so that a write wakes only its own watchers.
+//! Subscriptions: the prefixes whose cursors have taken all events, indexed so that a write wakes
+//! only its own watchers.
 //!
-//! A subscription ends with the first event of its prefix, and records where that is. So its cursors skip all revisions before it
-//! without reading them, even those that have left the ring or are compacted.
+//! A subscription ends with the first event of its prefix, and records where that is. So its
+//! cursors skip all revisions before it without reading them, even those that have left the ring or
+//! are compacted.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -57,8 +59,8 @@ impl Subscriptions {
         Self { by_prefix: BTreeMap::new(), revision }
     }
 
-    /// Returns a cursor's position after the revisions that its subscription lets it skip. Afterwards the cursor has a
-    /// subscription exactly if there is nothing for it to read.
+    /// Returns a cursor's position after the revisions that its subscription lets it skip.
+    /// Afterwards the cursor has a subscription exactly if there is nothing for it to read.
     pub(super) fn renew(
         &mut self,
         subscription: &mut Option<Arc<Subscription>>,

@@ -17,7 +17,8 @@ use crate::kubeconfig::{HEADING, KubeconfigArgs};
 pub struct Args {
     #[command(flatten)]
     access: KubeconfigArgs,
-    /// The cluster's CA certificate, instead of a kubeconfig. --server then defaults to 127.0.0.1:6443.
+    /// The cluster's CA certificate, instead of a kubeconfig. --server then defaults to
+    /// 127.0.0.1:6443.
     #[arg(long, conflicts_with_all = ["kubeconfig", "context"], help_heading = HEADING)]
     ca: Option<PathBuf>,
     /// How long to wait for an answer: 2s, or milliseconds.
@@ -60,7 +61,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let tls = trireme_pki::tls::anonymous_client(&ca_pem)?;
         for server in &servers {
             let mut addresses = vec![server.clone()];
-            // A name can stand for several masters, and their certificates may have only their IP addresses.
+            // A name can stand for several masters, and their certificates may have only their IP
+            // addresses.
             if routing.proxy_url.is_none() {
                 match tokio::net::lookup_host(server).await {
                     Ok(resolved) => {

@@ -1,7 +1,7 @@
 //! `trireme keys`: rotation of the keys that encrypt Secrets and sign tokens.
 //!
-//! A step is refused until every master runs with the result of the one before: a master that meets a value under a key that
-//! it lacks stops.
+//! A step is refused until every master runs with the result of the one before: a master that meets
+//! a value under a key that it lacks stops.
 
 use std::path::PathBuf;
 
@@ -20,9 +20,11 @@ use crate::kubeconfig::KubeconfigArgs;
 /// `trireme keys`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// On installed masters: rotate, and later retire. On others: add, promote, reencrypt and retire, with FILES.
+    /// On installed masters: rotate, and later retire. On others: add, promote, reencrypt and
+    /// retire, with FILES.
     step: Step,
-    /// Copies of secrets.key, including the one in --authority. Copy the result to masters on other machines.
+    /// Copies of secrets.key, including the one in --authority. Copy the result to masters on other
+    /// machines.
     #[arg(required_if_eq_any = [("step", "add"), ("step", "promote"), ("step", "reencrypt")])]
     files: Vec<PathBuf>,
     #[command(flatten)]

@@ -1,4 +1,5 @@
-//! The administrator's commands: `certs`, `cluster`, `doctor`, `export`, `health`, `keys`, `kubeconfig`, `snapshot` and `top`.
+//! The administrator's commands: `certs`, `cluster`, `doctor`, `export`, `health`, `keys`,
+//! `kubeconfig`, `snapshot` and `top`.
 
 pub mod certs;
 pub mod cluster;

@@ -64,7 +64,8 @@ fn relative(text: &str, now: &Zoned) -> Option<Timestamp> {
     Some(now.checked_sub(span.abs()).ok()?.timestamp())
 }
 
-/// A date, a time of day or both, with or without a zone. A time alone is the last one that has passed.
+/// A date, a time of day or both, with or without a zone. A time alone is the last one that has
+/// passed.
 fn on_the_clock(text: &str, now: &Zoned) -> Result<Timestamp, &'static str> {
     let (text, zone) = split_zone(text).unwrap_or((text, now.time_zone().clone()));
     let now = now.with_time_zone(zone.clone());
@@ -85,7 +86,8 @@ fn on_the_clock(text: &str, now: &Zoned) -> Result<Timestamp, &'static str> {
     zone.to_ambiguous_timestamp(date.to_datetime(time)).unambiguous().map_err(|_| CLOCKS_CHANGED)
 }
 
-/// Splits off `Z`, `UTC`, `+02:00`, `UTC+02`, `Europe/Athens` or `[Europe/Athens]`. Abbreviations such as EST are ambiguous.
+/// Splits off `Z`, `UTC`, `+02:00`, `UTC+02`, `Europe/Athens` or `[Europe/Athens]`. Abbreviations
+/// such as EST are ambiguous.
 fn split_zone(text: &str) -> Option<(&str, TimeZone)> {
     let without_utc =
         |text| ["utc", "gmt", "z"].iter().find_map(|name| str::strip_suffix(text, *name));

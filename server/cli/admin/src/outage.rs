@@ -1,4 +1,5 @@
-//! What the reachable masters know while none leads: who runs, who lacks its data, who has the latest, and the safe next step.
+//! What the reachable masters know while none leads: who runs, who lacks its data, who has the
+//! latest, and the safe next step.
 
 use std::time::Duration;
 
@@ -13,7 +14,8 @@ use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport}
 /// A master answers within this time, of which it waits 1.5 s for silent ones.
 const REPORT_WAIT: Duration = Duration::from_millis(1900);
 
-/// Gets the cluster report, which needs no quorum. A master that sees no leader may be cut off, so the other addresses get their time.
+/// Gets the cluster report, which needs no quorum. A master that sees no leader may be cut off, so
+/// the other addresses get their time.
 pub(crate) async fn fetch_report(access: &Options) -> Result<Value, Error> {
     let mut endpoints = access.endpoints.clone();
     // Only a leader holds the virtual address.

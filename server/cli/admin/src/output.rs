@@ -45,7 +45,8 @@ fn print_lines(text: &str) {
     text.lines().for_each(|line| say!("{}", printable(line)));
 }
 
-/// One line that is safe for a terminal: control characters, and those that break or reorder a line, are escaped as in JSON.
+/// One line that is safe for a terminal: control characters, and those that break or reorder a
+/// line, are escaped as in JSON.
 pub fn printable(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {

@@ -1,5 +1,5 @@
-//! `trireme kubeconfig`: a kubeconfig for a person, with a certificate that the cluster signs. RBAC gives the rights.
-//! With `--at` it shows the cluster as it was.
+//! `trireme kubeconfig`: a kubeconfig for a person, with a certificate that the cluster signs. RBAC
+//! gives the rights. With `--at` it shows the cluster as it was.
 
 use std::time::Duration;
 

@@ -1,4 +1,5 @@
-//! The program `kube-apiserver`: a master that is its cluster's only member, with simulated nodes if they are asked for.
+//! The program `kube-apiserver`: a master that is its cluster's only member, with simulated nodes
+//! if they are asked for.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -35,7 +36,8 @@ kube-apiserver's other flags work as far as `trireme server` has them; the rest 
 TRIREME_ENVTEST=gc adds garbage collection and namespace deletion, TRIREME_ENVTEST=cluster all controllers, the
 scheduler and simulated nodes.";
 
-/// Between two probes of the master before the nodes start. It is ready within some tens of milliseconds.
+/// Between two probes of the master before the nodes start. It is ready within some tens of
+/// milliseconds.
 const PROBE_EVERY: Duration = Duration::from_millis(10);
 /// A probe that takes longer is repeated.
 const PROBE_LIMIT: Duration = Duration::from_secs(1);
@@ -130,7 +132,8 @@ fn first_line(error: clap::Error) -> anyhow::Error {
     anyhow!("{}", message.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-/// An address for the store's peer port, to which nothing connects: the port that the host has reserved, or else a free one.
+/// An address for the store's peer port, to which nothing connects: the port that the host has
+/// reserved, or else a free one.
 fn peer_address(reserved: u16) -> Result<SocketAddr> {
     let bind = |port| std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port));
     bind(reserved)
@@ -139,7 +142,8 @@ fn peer_address(reserved: u16) -> Result<SocketAddr> {
         .context("finding a free port")
 }
 
-/// The simulated nodes. They are in `system:masters`, so they work whichever authorizers a suite chooses.
+/// The simulated nodes. They are in `system:masters`, so they work whichever authorizers a suite
+/// chooses.
 fn nodes(
     api: SocketAddr,
     authority: &CertificateAuthority,

@@ -13,7 +13,8 @@ use crate::{api_server, etcd};
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = format!("{}\n\n{}", api_server::HELP, etcd::HELP))]
 pub struct Args {
-    /// Output directory for the links kube-apiserver, etcd and kubectl. Its absolute path is printed.
+    /// Output directory for the links kube-apiserver, etcd and kubectl. Its absolute path is
+    /// printed.
     dir: PathBuf,
 }
 
@@ -42,7 +43,8 @@ pub fn make_assets(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Whether the directory of a program has this binary as `kube-apiserver`. Sizes are compared, because a copy counts too.
+/// Whether the directory of a program has this binary as `kube-apiserver`. Sizes are compared,
+/// because a copy counts too.
 pub(crate) fn has_api_server_beside(program: &Path) -> bool {
     let path = if program.components().count() > 1 {
         Some(program.to_owned())

@@ -1,4 +1,5 @@
-//! The master's `--tls-dir`: the host's serving certificate, and a CA, a peer certificate and keys that are made here.
+//! The master's `--tls-dir`: the host's serving certificate, and a CA, a peer certificate and keys
+//! that are made here.
 
 use std::fs;
 use std::net::IpAddr;
@@ -56,7 +57,8 @@ impl ServingCertificate {
     }
 }
 
-/// Fills the directory, and returns the cluster's own CA. What an earlier start made stays, but for the serving certificate.
+/// Fills the directory, and returns the cluster's own CA. What an earlier start made stays, but for
+/// the serving certificate.
 pub(crate) fn write(
     tls_dir: &Path,
     serving: &ServingCertificate,

@@ -1,4 +1,5 @@
-//! The program `etcd`: answers health checks, and tells `kube-apiserver` where and how to keep the data.
+//! The program `etcd`: answers health checks, and tells `kube-apiserver` where and how to keep the
+//! data.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -27,7 +28,8 @@ etcd's other flags are accepted and have no effect.";
 
 const SETTINGS_PATH: &str = "/trireme/envtest";
 
-/// How long `kube-apiserver` waits for an `etcd` that was started at the same time: as long as envtest waits for either.
+/// How long `kube-apiserver` waits for an `etcd` that was started at the same time: as long as
+/// envtest waits for either.
 const START_LIMIT: Duration = Duration::from_secs(20);
 /// Between two attempts to connect. `etcd` listens within a few milliseconds of its start.
 const START_RETRY: Duration = Duration::from_millis(5);

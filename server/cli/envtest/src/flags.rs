@@ -6,12 +6,14 @@ use std::str::FromStr;
 
 use anyhow::{Context, Result, anyhow, bail};
 
-/// Names and values, in the order of the command line. A flag that is read is removed, so the rest is what nothing has used.
+/// Names and values, in the order of the command line. A flag that is read is removed, so the rest
+/// is what nothing has used.
 #[derive(Debug, Default)]
 pub struct Flags(Vec<(String, String)>);
 
 impl Flags {
-    /// Neither program takes other arguments, so a word without a dash is the value of the flag before it.
+    /// Neither program takes other arguments, so a word without a dash is the value of the flag
+    /// before it.
     pub fn parse(words: &[OsString]) -> Result<Self> {
         let words = words
             .iter()

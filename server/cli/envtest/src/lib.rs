@@ -1,7 +1,9 @@
-//! Trireme under the names `kube-apiserver` and `etcd`, as controller-runtime's envtest and similar hosts start them.
+//! Trireme under the names `kube-apiserver` and `etcd`, as controller-runtime's envtest and similar
+//! hosts start them.
 //!
-//! `kube-apiserver` is a master that is its cluster's only member. `etcd` stores nothing: it answers health checks, and tells the
-//! master which data directory the host has chosen. `docs/start/envtest.md` is the manual.
+//! `kube-apiserver` is a master that is its cluster's only member. `etcd` stores nothing: it
+//! answers health checks, and tells the master which data directory the host has chosen.
+//! `docs/start/envtest.md` is the manual.
 
 mod api_server;
 mod assets;
@@ -22,8 +24,8 @@ pub use self::assets::{Args, make_assets};
 pub use self::flags::Flags;
 pub use self::no_sync::skip_syncs;
 
-/// The program that a command line starts, if its first word is one of the two names. An `etcd` is envtest's only
-/// beside Trireme's `kube-apiserver`.
+/// The program that a command line starts, if its first word is one of the two names. An `etcd` is
+/// envtest's only beside Trireme's `kube-apiserver`.
 pub fn program(line: &[OsString]) -> Option<LocalBoxFuture<'static, Result<()>>> {
     let (name, words) = line.split_first()?;
     let flags = || Flags::parse(words);

@@ -1,6 +1,7 @@
 //! The translation of kube-apiserver's flags into those of `trireme server`.
 //!
-//! A flag that both have is passed on by its name, so a new flag of a master works here without a change.
+//! A flag that both have is passed on by its name, so a new flag of a master works here without a
+//! change.
 
 use std::str::FromStr;
 
@@ -21,7 +22,8 @@ const DEFAULTS: [(&str, &str); 3] = [
     ("service-cluster-ip-range", "10.0.0.0/24"),
 ];
 
-/// Garbage collection and namespace deletion, with the controllers that remove the finalizers which admission adds.
+/// Garbage collection and namespace deletion, with the controllers that remove the finalizers which
+/// admission adds.
 const CLEANUP_CONTROLLERS: &str = "garbagecollector,namespace,pvc-protection,pv-protection,\
     volumeattributesclass-protection-controller,podgroup-protection-controller";
 
@@ -49,7 +51,8 @@ impl FromStr for Scope {
     }
 }
 
-/// The parser of a master's flags. It ignores the environment: a suite must not inherit the settings of a developer's cluster.
+/// The parser of a master's flags. It ignores the environment: a suite must not inherit the
+/// settings of a developer's cluster.
 pub(crate) fn parser() -> Command {
     let command = trireme_master::Args::augment_args(Command::new(crate::api_server::NAME));
     command.no_binary_name(true).args_override_self(true).mut_args(|arg| arg.env(None))
@@ -64,7 +67,8 @@ pub(crate) struct Translation {
     pub(crate) ignored: Vec<String>,
 }
 
-/// Translates all flags but those for addresses, certificates and the store, which the caller has removed.
+/// Translates all flags but those for addresses, certificates and the store, which the caller has
+/// removed.
 pub(crate) fn translate(mut flags: Flags, scope: Scope, parser: &Command) -> Result<Translation> {
     let mut result = Translation::default();
     if flags.take_bool("allow-privileged")? == Some(false) {

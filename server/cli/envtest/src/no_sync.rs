@@ -1,8 +1,9 @@
 //! `--unsafe-no-fsync`: a seccomp filter that makes every sync of this process succeed at once.
 //!
-//! RocksDB syncs some thirty times while it opens the two databases, and has no option against that. The filter covers those too,
-//! and leaves no switch in the storage code that a real master could trip over. Writes still reach the kernel before they are
-//! acknowledged, so only a crash of the machine loses them.
+//! RocksDB syncs some thirty times while it opens the two databases, and has no option against
+//! that. The filter covers those too, and leaves no switch in the storage code that a real master
+//! could trip over. Writes still reach the kernel before they are acknowledged, so only a crash of
+//! the machine loses them.
 
 use std::io;
 
@@ -17,7 +18,8 @@ use libc::{
 #[expect(unsafe_code, reason = "no crate of the tree wraps seccomp")]
 pub fn skip_syncs() -> io::Result<()> {
     let step = |code: u32, k: u32, jf: u8| sock_filter { code: code as u16, jt: 0, jf, k };
-    // The number of the call is the first word of the filter's input. This process makes calls of its own architecture only.
+    // The number of the call is the first word of the filter's input. This process makes calls of
+    // its own architecture only.
     let mut steps = vec![step(BPF_LD | BPF_W | BPF_ABS, 0, 0)];
     for call in [libc::SYS_fsync, libc::SYS_fdatasync, libc::SYS_sync_file_range] {
         // An error number of 0 is success.

@@ -1,5 +1,5 @@
-//! The background tasks of a member in etcd's place: its line of readiness, setting etcd's files aside, compaction by revision, and
-//! the metrics of peers.
+//! The background tasks of a member in etcd's place: its line of readiness, setting etcd's files
+//! aside, compaction by revision, and the metrics of peers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,7 +38,8 @@ pub(crate) async fn announce_ready(node: Arc<Node>) {
     let _ = timeout(SETTLE_LIMIT, status.wait_for(|status| status.members.iter().any(is_settled)))
         .await;
     node.levels().allow_once_known(Feature::EtcdUsers).await;
-    // Bitnami's start script waits for this line of etcd's, which shows that the cluster still has this member.
+    // Bitnami's start script waits for this line of etcd's, which shows that the cluster still has
+    // this member.
     if status.borrow().members.len() > 1 {
         tracing::info!("established TCP streaming connection with remote peer");
     }
@@ -55,7 +56,8 @@ pub(crate) async fn close_to_etcd(
     }
 }
 
-/// While this member leads, compacts all but the last `kept` revisions. It begins at once, because it may not lead for long.
+/// While this member leads, compacts all but the last `kept` revisions. It begins at once, because
+/// it may not lead for long.
 pub(crate) async fn compact_by_revision(node: Arc<Node>, kept: u64) {
     let mut status = node.status();
     while status.wait_for(|status| status.leads && status.ready).await.is_ok() {

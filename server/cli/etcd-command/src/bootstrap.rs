@@ -1,4 +1,5 @@
-//! Bootstrap: asks the peers, and carries out the decisions of `conversion` until the member knows its cluster.
+//! Bootstrap: asks the peers, and carries out the decisions of `conversion` until the member knows
+//! its cluster.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -80,7 +81,8 @@ pub(crate) async fn find_cluster(
     }
 }
 
-/// Asks each peer again and again, until the answers allow a step. A silent peer does not delay the questions to the others.
+/// Asks each peer again and again, until the answers allow a step. A silent peer does not delay the
+/// questions to the others.
 async fn next_step(config: &Config, data_dir: &DataDir, port: &PeerPort) -> Result<Decision> {
     let flags = config.cluster.flags();
     let directory = data_dir.contents()?;

@@ -1,4 +1,5 @@
-//! `--check`: reports whether this member can move in, while etcd still runs. It writes, locks and binds nothing.
+//! `--check`: reports whether this member can move in, while etcd still runs. It writes, locks and
+//! binds nothing.
 //!
 //! etcd changes its files under the reader, so a failed read is repeated before it counts.
 
@@ -36,7 +37,8 @@ const ATTEMPT_PAUSE: Duration = Duration::from_millis(150);
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// What the memory budget counts for a key beside its bytes.
 const KEY_OVERHEAD_BYTES: u64 = 160;
-/// The memory of a converting member beside its keys: code, write buffers, and a segment of etcd's log.
+/// The memory of a converting member beside its keys: code, write buffers, and a segment of etcd's
+/// log.
 const BASE_MEMORY_BYTES: u64 = 96 << 20;
 
 /// Prints a line for each topic, and fails if the move would.
@@ -209,8 +211,8 @@ fn memory(config: &Config, database: &File) -> Result<String> {
     Ok(found)
 }
 
-/// The size of the live keys. A busy etcd reuses the pages of its latest revisions before the scan reaches them, so the scan that
-/// got furthest counts.
+/// The size of the live keys. A busy etcd reuses the pages of its latest revisions before the scan
+/// reaches them, so the scan that got furthest counts.
 fn live_bytes(database: &File) -> Result<u64> {
     let hasher = RandomState::new();
     let mut furthest = (0, 0);

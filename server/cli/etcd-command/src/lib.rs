@@ -1,7 +1,9 @@
-//! `trireme etcd`, and the binary under the name `etcd`: translates etcd's configuration onto the store.
+//! `trireme etcd`, and the binary under the name `etcd`: translates etcd's configuration onto the
+//! store.
 //!
-//! `config` reads the flags, `peer_port` and `tls` connect members as etcd's flags say, and `bootstrap` finds the member's cluster.
-//! `conversion` decides for it, and `move_in` converts the data directory of a stopped etcd. `docs/reference/etcd.md` is the manual.
+//! `config` reads the flags, `peer_port` and `tls` connect members as etcd's flags say, and
+//! `bootstrap` finds the member's cluster. `conversion` decides for it, and `move_in` converts the
+//! data directory of a stopped etcd. `docs/reference/etcd.md` is the manual.
 
 mod background;
 mod bootstrap;
@@ -39,8 +41,8 @@ use crate::peer_port::PeerPort;
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = sources::help())]
 pub struct Args {
-    /// etcd's flags. Its ETCD_* variables and its configuration file work too. With --check, only report whether the
-    /// running etcd can move in.
+    /// etcd's flags. Its ETCD_* variables and its configuration file work too. With --check, only
+    /// report whether the running etcd can move in.
     #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
     flags: Vec<OsString>,
 }
@@ -53,7 +55,8 @@ impl Args {
     }
 }
 
-/// Runs a member until it gets a signal or is removed. `start_logging` takes a filter, and whether to write JSON.
+/// Runs a member until it gets a signal or is removed. `start_logging` takes a filter, and whether
+/// to write JSON.
 pub fn run(args: Args, start_logging: fn(&str, bool)) -> LocalBoxFuture<'static, Result<()>> {
     Box::pin(async move {
         let mut flags = sources::command_line(&args.flags)?;

@@ -1,7 +1,8 @@
-//! The peer port under etcd's flags. It carries Raft, and answers two questions of members that have no store yet.
+//! The peer port under etcd's flags. It carries Raft, and answers two questions of members that
+//! have no store yet.
 //!
-//! A connection that begins with [`ASK_REPORT`] gets a [`Report`] in JSON. One that begins with [`ASK_DATA`] gets etcd's data, until
-//! they are set aside. Both need the same certificate as Raft.
+//! A connection that begins with [`ASK_REPORT`] gets a [`Report`] in JSON. One that begins with
+//! [`ASK_DATA`] gets etcd's data, until they are set aside. Both need the same certificate as Raft.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -29,11 +30,13 @@ use crate::move_in::transfer;
 use crate::report::Report;
 use crate::tls;
 
-/// The questions. They are equally long, and HTTP/2 begins with another letter. An etcd answers them with an error.
+/// The questions. They are equally long, and HTTP/2 begins with another letter. An etcd answers
+/// them with an error.
 const ASK_REPORT: &[u8] = b"TRIREME/1 info\n";
 pub(crate) const ASK_DATA: &[u8] = b"TRIREME/1 data\n";
 
-/// How long a handshake or a report may take: DNS, TCP and TLS to a distant peer, with lost packets.
+/// How long a handshake or a report may take: DNS, TCP and TLS to a distant peer, with lost
+/// packets.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// Far above the report of any cluster.
 const REPORT_BYTES_MAX: u64 = 1 << 20;

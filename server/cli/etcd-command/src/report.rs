@@ -1,4 +1,5 @@
-//! The report: what a member tells a starting peer of itself, in JSON. Members of 0.3.0 know only the first three fields.
+//! The report: what a member tells a starting peer of itself, in JSON. Members of 0.3.0 know only
+//! the first three fields.
 
 use std::collections::BTreeMap;
 
@@ -67,7 +68,8 @@ impl From<Report> for PeerState {
     }
 }
 
-/// The cluster's members, once it has committed an entry. A member publishes its client URLs when it first serves.
+/// The cluster's members, once it has committed an entry. A member publishes its client URLs when
+/// it first serves.
 pub(crate) fn listed_members(status: &StoreStatus) -> Vec<ListedMember> {
     if status.applied_index == 0 {
         return Vec::new();

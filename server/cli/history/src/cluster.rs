@@ -103,7 +103,8 @@ fn is_called(resource: &Resource, word: &str) -> bool {
 }
 
 impl Cluster {
-    /// `client` is the name under which the command's writes appear in the history and in `managedFields`.
+    /// `client` is the name under which the command's writes appear in the history and in
+    /// `managedFields`.
     pub fn connect(access: &KubeconfigArgs, client: &'static str) -> Result<Self> {
         let current = access.current()?;
         let options = Options { user_agent: Some(client), ..access.options_of(&current)? };
@@ -201,7 +202,8 @@ impl Cluster {
         Ok(resources)
     }
 
-    /// The keys of `TYPE`, `TYPE/NAME...` or `TYPE NAME...`, each with its resource if that is served.
+    /// The keys of `TYPE`, `TYPE/NAME...` or `TYPE NAME...`, each with its resource if that is
+    /// served.
     pub async fn resolve(
         &self,
         root: &str,

@@ -1,4 +1,5 @@
-//! `trireme fork`: a local copy of a cluster as it was. It is a rehearsal whose source is the API of that moment.
+//! `trireme fork`: a local copy of a cluster as it was. It is a rehearsal whose source is the API
+//! of that moment.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ pub struct Args {
     /// The moment to copy: 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision.
     #[arg(long, value_name = "MOMENT", required_unless_present = "dir")]
     at: Option<Moment>,
-    /// Keep the copy in this new directory. Without --at, resume an existing copy. [default: temporary]
+    /// Keep the copy in this new directory. Without --at, resume an existing copy. [default:
+    /// temporary]
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Copy Secrets too.

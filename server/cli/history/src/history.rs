@@ -42,7 +42,8 @@ pub struct Args {
     /// Include all namespaces and cluster-scoped objects.
     #[arg(long, short = 'A')]
     all_namespaces: bool,
-    /// Start of the period: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision. [default: 1h; for one object, all]
+    /// Start of the period: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision. [default: 1h; for one
+    /// object, all]
     #[arg(long, value_name = "MOMENT")]
     since: Option<Moment>,
     /// End of the period.
@@ -66,14 +67,16 @@ pub struct Args {
     /// Show the object or list at this moment, instead of changes.
     #[arg(long, value_name = "MOMENT", requires = "what", conflicts_with_all = ["since", "until", "user", "status", "brief"])]
     at: Option<Moment>,
-    /// Output format: text, json or yaml. The last two print whole objects, including Secret values.
+    /// Output format: text, json or yaml. The last two print whole objects, including Secret
+    /// values.
     #[arg(long, short, default_value = "text")]
     output: Output,
 }
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Permanently delete the history of objects, their dependents and their contents. Live objects stay.
+    /// Permanently delete the history of objects, their dependents and their contents. Live objects
+    /// stay.
     Purge {
         /// The objects.
         #[arg(value_name = "TYPE/NAME", required = true)]
@@ -125,7 +128,8 @@ async fn dispatch(args: &Args) -> Result<()> {
     show_past(&cluster, args, &key, &format!("{root}{}", resource.path(namespace, &key.name))).await
 }
 
-/// Whether the user lacks the verb for some resources. A timeline leaves those out without an error.
+/// Whether the user lacks the verb for some resources. A timeline leaves those out without an
+/// error.
 async fn lacks_history_verb(cluster: &Cluster, namespace: &str) -> bool {
     let review = typed!(SelfSubjectAccessReview {
         spec: { resource_attributes: { namespace, verb: "history", group: "*", resource: "*" } },
@@ -280,7 +284,8 @@ fn event_entry(event: &Value, args: &Args) -> Option<((String, i64), Entry)> {
         event.metadata().creation_timestamp(),
     ];
     let time_us = times.into_iter().find_map(|time| time.us())?;
-    // Most Events have whole seconds. They come after the changes of their second, which have caused them.
+    // Most Events have whole seconds. They come after the changes of their second, which have
+    // caused them.
     let time_us = if time_us % 1_000_000 == 0 { time_us.saturating_add(999_999) } else { time_us };
     let about = event.involved_object();
     let place = if args.all_namespaces {

@@ -1,4 +1,5 @@
-//! The commands that work with a cluster's past: `history`, `undo` and `fork`. They are clients of the API, with the caller's rights.
+//! The commands that work with a cluster's past: `history`, `undo` and `fork`. They are clients of
+//! the API, with the caller's rights.
 
 mod cluster;
 pub mod fork;

@@ -1,4 +1,5 @@
-//! `trireme history purge`: removes the past of objects, and of the dependents and contents that may hold copies of their values.
+//! `trireme history purge`: removes the past of objects, and of the dependents and contents that
+//! may hold copies of their values.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! What the commands print and ask. Names, users and values come from other people, so every line is escaped.
+//! What the commands print and ask. Names, users and values come from other people, so every line
+//! is escaped.
 
 use std::io::{IsTerminal, Write, stdin, stdout};
 

@@ -21,7 +21,8 @@ use crate::terminal::{confirm, escaped, local_time, print};
 /// A new cluster begins its history within this time, even on a slow machine.
 const STARTUP_US: i64 = 60_000_000;
 
-/// A new cluster writes its default objects up to about this revision, so a smaller number is hardly meant as one.
+/// A new cluster writes its default objects up to about this revision, so a smaller number is
+/// hardly meant as one.
 const FIRST_USER_REVISION: u64 = 150;
 /// A number up to this may be a time of day without its colon.
 const LAST_CLOCK_NUMBER: u64 = 2359;
@@ -43,7 +44,8 @@ pub struct Args {
     /// The namespace. [default: for an object, that of the kubeconfig's context; else all]
     #[arg(long, short, value_parser = NonEmptyStringValueParser::new())]
     namespace: Option<String>,
-    /// Revert the objects, or the whole namespace, to this moment: 10m, 14:05, 2026-03-01T14:05:00Z, or a revision.
+    /// Revert the objects, or the whole namespace, to this moment: 10m, 14:05,
+    /// 2026-03-01T14:05:00Z, or a revision.
     #[arg(long, value_name = "MOMENT", conflicts_with_all = ["revision", "user", "since", "until"])]
     to: Option<Moment>,
     /// Undo this revision from `trireme history`. Repeatable.
@@ -61,7 +63,8 @@ pub struct Args {
     /// Types or objects to leave unchanged.
     #[arg(long, value_name = "TYPE[/NAME]", value_delimiter = ',')]
     exclude: Vec<String>,
-    /// Remove operators' finalizers from deleted objects, so that they can be restored. Their cleanup is skipped.
+    /// Remove operators' finalizers from deleted objects, so that they can be restored. Their
+    /// cleanup is skipped.
     #[arg(long)]
     remove_finalizers: bool,
     /// Restore objects even if their namespace was recreated.
@@ -165,7 +168,8 @@ fn check_purges(args: &Args, purges: Vec<Change>) -> Result<()> {
     Ok(())
 }
 
-/// Names the resources of `--history-exclude`, whose objects may have gone with a namespace or an owner.
+/// Names the resources of `--history-exclude`, whose objects may have gone with a namespace or an
+/// owner.
 async fn warn_of_excluded(cluster: &Cluster) -> Result<()> {
     let page = cluster.get("/trireme/v1/history?until=0").await?;
     let mut names: Vec<&str> =
@@ -183,7 +187,8 @@ async fn warn_of_excluded(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Prints what is undone. Returns advice that chooses the same again: `10m` is another moment each time.
+/// Prints what is undone. Returns advice that chooses the same again: `10m` is another moment each
+/// time.
 fn announce(args: &Args, changes: &[Change]) -> String {
     let (Some(first), Some(last)) = (changes.first(), changes.last()) else {
         return "repeat the command".to_owned();
@@ -219,7 +224,8 @@ async fn caller(cluster: &Cluster) -> Result<String> {
         .send("/apis/authentication.k8s.io/v1/selfsubjectreviews", Request::Create(&review))
         .await
     {
-        // The accident may be a webhook that refuses everything, or the loss of the role that allows this.
+        // The accident may be a webhook that refuses everything, or the loss of the role that
+        // allows this.
         Err(error) if error.code != 0 => Ok(String::new()),
         answer => {
             Ok(answer?["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_owned())
@@ -426,7 +432,8 @@ async fn after(
         );
     }
     match changes.iter().find(|change| change.is_creation()) {
-        // Before a tenant's rights begin, all its objects would look new. The API refuses such a moment.
+        // Before a tenant's rights begin, all its objects would look new. The API refuses such a
+        // moment.
         Some(creation) => {
             match cluster
                 .get(&format!("{}{}", moment.root(), creation.key.path_of(&creation.object)))

@@ -1,4 +1,5 @@
-//! The backup that an import writes. Its files have no name until it is complete, so an import that is killed leaves nothing.
+//! The backup that an import writes. Its files have no name until it is complete, so an import that
+//! is killed leaves nothing.
 
 use std::fs::File;
 use std::io::{self, Seek};

@@ -20,10 +20,12 @@ use crate::{backup_file, source};
 #[group(skip)]
 #[command(group = clap::ArgGroup::new("use").required(true))]
 pub struct Args {
-    /// Read a snapshot of kube-apiserver's etcd, from `etcdctl snapshot save`, instead of a running cluster.
+    /// Read a snapshot of kube-apiserver's etcd, from `etcdctl snapshot save`, instead of a running
+    /// cluster.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["kubeconfig", "context", "servers"])]
     etcd_snapshot: Option<PathBuf>,
-    /// kube-apiserver's EncryptionConfiguration. It decrypts a snapshot, and its resources are encrypted in the backup.
+    /// kube-apiserver's EncryptionConfiguration. It decrypts a snapshot, and its resources are
+    /// encrypted in the backup.
     #[arg(long, value_name = "FILE")]
     encryption_provider_config: Option<PathBuf>,
     #[command(flatten)]
@@ -34,7 +36,8 @@ pub struct Args {
     /// Only report incompatibilities. Exits with 1 on errors.
     #[arg(long, group = "use")]
     check: bool,
-    /// Run a local copy with simulated nodes, and report what the controllers change. Exits with 1 on unexpected changes.
+    /// Run a local copy with simulated nodes, and report what the controllers change. Exits with 1
+    /// on unexpected changes.
     #[arg(long, group = "use")]
     rehearse: bool,
     /// End the rehearsal when nothing has changed for this long.

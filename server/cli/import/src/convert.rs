@@ -8,8 +8,8 @@ use api_kinds::{Kind, registry};
 use api_types::View;
 use api_types::core::Service;
 
-/// Earlier versions whose fields, in JSON and in protobuf, are those of the version that Trireme has. A version without kinds
-/// stands for all of its kinds.
+/// Earlier versions whose fields, in JSON and in protobuf, are those of the version that Trireme
+/// has. A version without kinds stands for all of its kinds.
 const SAME_FIELDS: &[(&str, &[&str])] = &[
     ("admissionregistration.k8s.io/v1alpha1", &[]),
     (
@@ -107,7 +107,8 @@ fn upgrade_definition(spec: &mut Value) {
     }
 }
 
-/// A Service that was last written before dual stack has only `clusterIP`; kube-apiserver adds the rest at each read.
+/// A Service that was last written before dual stack has only `clusterIP`; kube-apiserver adds the
+/// rest at each read.
 fn add_families(service: &mut Service) {
     let Ok(address) = service.spec().cluster_ip().parse::<std::net::IpAddr>() else { return };
     if service.spec().ip_families().is_empty() {

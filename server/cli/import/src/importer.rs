@@ -26,7 +26,8 @@ use crate::survey::Survey;
 
 /// Between two lines of progress.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
-/// The label of the Leases by which kube-apiservers know each other. Nothing here would collect them.
+/// The label of the Leases by which kube-apiservers know each other. Nothing here would collect
+/// them.
 const API_SERVER_IDENTITY: &str = "apiserver.kubernetes.io/identity";
 
 /// Takes each entry.
@@ -43,7 +44,8 @@ pub(crate) struct Importer<'a> {
     keyring: &'a Keyring,
     sink: Sink<'a>,
     survey: Survey,
-    /// What Services have allocated, and the keys of the source's own IPAddresses, which go before it.
+    /// What Services have allocated, and the keys of the source's own IPAddresses, which go before
+    /// it.
     allocations: BTreeMap<String, Payload>,
     addresses: BTreeSet<String>,
     entries: u32,
@@ -67,7 +69,8 @@ impl<'a> Importer<'a> {
         }
     }
 
-    /// Adds an object that was last changed at `revision`. One that cannot be stored becomes an error of the report.
+    /// Adds an object that was last changed at `revision`. One that cannot be stored becomes an
+    /// error of the report.
     pub(crate) fn add(&mut self, mut object: Value, revision: Revision) -> Result<()> {
         let metadata = PartialObjectMetadata::of(&object).metadata();
         let (namespace, name) = (metadata.namespace().to_owned(), metadata.name().to_owned());
@@ -186,7 +189,8 @@ impl<'a> Importer<'a> {
     }
 
     fn put(&mut self, key: String, payload: Payload, revision: Revision) -> Result<()> {
-        // Objects may share a revision, as Events of a second etcd do. Their places in the store must differ.
+        // Objects may share a revision, as Events of a second etcd do. Their places in the store
+        // must differ.
         self.entries =
             self.entries.checked_add(1).ok_or_else(|| anyhow!("more than {} objects", u32::MAX))?;
         self.report.revision = self.report.revision.max(revision);

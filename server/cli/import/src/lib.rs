@@ -1,8 +1,9 @@
-//! `trireme import`: reads the objects of a Kubernetes cluster, from a snapshot of its etcd or through its API.
+//! `trireme import`: reads the objects of a Kubernetes cluster, from a snapshot of its etcd or
+//! through its API.
 //!
-//! One reader serves three uses: [`import`] writes a backup, [`check`] only reports, and [`rehearse`] starts a local copy. Objects
-//! pass one at a time. They get today's defaults, skip validation and admission, and keep UID, status, managedFields, times and
-//! resourceVersion.
+//! One reader serves three uses: [`import`] writes a backup, [`check`] only reports, and
+//! [`rehearse`] starts a local copy. Objects pass one at a time. They get today's defaults, skip
+//! validation and admission, and keep UID, status, managedFields, times and resourceVersion.
 
 mod backup_file;
 mod command;
@@ -28,7 +29,8 @@ pub use options::{Options, Source};
 pub use rehearsal::{Action, Cause, Change, Rehearsal};
 pub use report::{Finding, Report, Severity};
 
-/// Reads all objects and changes nothing. [`Report::has_errors`] says whether [`import`] would refuse.
+/// Reads all objects and changes nothing. [`Report::has_errors`] says whether [`import`] would
+/// refuse.
 ///
 /// # Errors
 /// When the source cannot be read.
@@ -36,11 +38,12 @@ pub fn check(options: &Options) -> LocalBoxFuture<'_, Result<Report>> {
     Box::pin(source::check(options))
 }
 
-/// Writes a backup for `trireme snapshot restore`, whose Secrets `keyring` encrypts. The file appears complete or not at all.
-/// Its revisions are those of the source: the restore raises them.
+/// Writes a backup for `trireme snapshot restore`, whose Secrets `keyring` encrypts. The file
+/// appears complete or not at all. Its revisions are those of the source: the restore raises them.
 ///
 /// # Errors
-/// When `output` exists, the source cannot be read, or the report has errors and [`Options::force`] is off.
+/// When `output` exists, the source cannot be read, or the report has errors and [`Options::force`]
+/// is off.
 pub fn import<'a>(
     options: &'a Options,
     output: &'a Path,
@@ -53,9 +56,10 @@ pub fn import<'a>(
     })
 }
 
-/// Starts a copy of the cluster in this process: one master, and a simulated node in the place of each node that is ready. The
-/// copy has its own CA and keys, and dials nothing. `dir` must be empty or missing, and gets `kubeconfig`. With `port` 0 the API
-/// takes a free port of 127.0.0.1. [`Rehearsal::resume`] starts the copy again later.
+/// Starts a copy of the cluster in this process: one master, and a simulated node in the place of
+/// each node that is ready. The copy has its own CA and keys, and dials nothing. `dir` must be
+/// empty or missing, and gets `kubeconfig`. With `port` 0 the API takes a free port of 127.0.0.1.
+/// [`Rehearsal::resume`] starts the copy again later.
 ///
 /// # Errors
 /// When the source cannot be read, or the master does not start.

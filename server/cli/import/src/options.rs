@@ -20,7 +20,8 @@ pub enum Source {
         context: Option<String>,
         /// A `host:port` to use instead of the context's server.
         server: Option<String>,
-        /// A past revision to read at; it is an error when the server no longer has it. `None` is the present.
+        /// A past revision to read at; it is an error when the server no longer has it. `None` is
+        /// the present.
         revision: Option<u64>,
     },
 }

@@ -1,4 +1,5 @@
-//! The report of an import: what was read, what would not work here, and the flags that the masters need.
+//! The report of an import: what was read, what would not work here, and the flags that the masters
+//! need.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -113,7 +114,8 @@ impl fmt::Display for Report {
     }
 }
 
-/// Text without control characters. The source's users choose names and keys, and the report goes to a terminal.
+/// Text without control characters. The source's users choose names and keys, and the report goes
+/// to a terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.replace(char::is_control, "\u{fffd}")
 }

@@ -7,7 +7,8 @@ use trireme_process::say;
 
 use crate::layout::{Installation, NODE_SETTINGS};
 
-/// Prefixes of the links that lead to this machine's own containers and guests. No visitor comes through them.
+/// Prefixes of the links that lead to this machine's own containers and guests. No visitor comes
+/// through them.
 const INTERNAL_LINKS: [&str; 11] = [
     "lo",
     "trireme",

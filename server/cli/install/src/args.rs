@@ -18,19 +18,22 @@ pub struct Args {
     /// Address of a master of the cluster to join. [default: create a cluster]
     #[arg(long, value_name = "HOST[:PORT]", value_parser = master_address)]
     pub(crate) join: Vec<String>,
-    /// Join token: from `trireme cluster add` for a master, from `trireme cluster add-node` for a node.
+    /// Join token: from `trireme cluster add` for a master, from `trireme cluster add-node` for a
+    /// node.
     #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true, requires = "join")]
     pub(crate) token: Option<JoinToken>,
     /// Name of the master and node. [default: the host name]
     #[arg(long)]
     pub(crate) name: Option<String>,
-    /// Set or change this machine's address. [default: from the route to --join, or the default route]
+    /// Set or change this machine's address. [default: from the route to --join, or the default
+    /// route]
     #[arg(long)]
     pub(crate) address: Option<IpAddr>,
     /// Run no pods on this master.
     #[arg(long)]
     pub(crate) no_node: bool,
-    /// For a new cluster: unused IPv4 address in this subnet, held by the leader and used in kubeconfigs.
+    /// For a new cluster: unused IPv4 address in this subnet, held by the leader and used in
+    /// kubeconfigs.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "join")]
     pub(crate) virtual_address: Option<Ipv4Addr>,
     /// Additional DNS names and addresses of the masters.
@@ -42,7 +45,8 @@ pub struct Args {
     /// For a new cluster: Service address range, one per IP family. [default: 10.96.0.0/16]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', conflicts_with = "join")]
     pub(crate) service_cluster_ip_range: Vec<IpNet>,
-    /// Registry mirrors and credentials for all nodes, in k3s' format. [default for a new cluster: k3s' file, if present]
+    /// Registry mirrors and credentials for all nodes, in k3s' format. [default for a new cluster:
+    /// k3s' file, if present]
     #[arg(long, value_name = "FILE", conflicts_with = "join")]
     pub(crate) registries: Option<PathBuf>,
     /// Any other setting of `trireme server`: backup-every=1h.
@@ -54,17 +58,19 @@ pub struct Args {
     /// Reset a setting of the installed or restored master or node to its default.
     #[arg(long, value_name = "KEY", value_delimiter = ',', conflicts_with = "replacing")]
     pub(crate) unset: Vec<String>,
-    /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default: the distribution's packages]
+    /// A directory whose `bin` has containerd, runc and nft, for a machine without them. [default:
+    /// the distribution's packages]
     #[arg(long, value_name = "DIRECTORY")]
     pub(crate) runtime_dir: Option<PathBuf>,
     #[command(flatten)]
     pub(crate) restore: crate::backups::flags::RestoreArgs,
-    /// Replace kubeadm's control plane, keeping its objects, addresses and keys. Pods keep running. Run on every control-plane
-    /// machine.
+    /// Replace kubeadm's control plane, keeping its objects, addresses and keys. Pods keep running.
+    /// Run on every control-plane machine.
     #[arg(long, group = "replacing", conflicts_with_all = ["join", "address", "virtual_address", "cluster_cidr", "service_cluster_ip_range",
                                       "registries", "node_settings", "runtime_dir"])]
     pub(crate) take_over: bool,
-    /// Replace the kubelet on this drained node. Its container runtime, CNI plugin and kube-proxy stay.
+    /// Replace the kubelet on this drained node. Its container runtime, CNI plugin and kube-proxy
+    /// stay.
     #[arg(long, group = "replacing",
           conflicts_with_all = ["join", "name", "address", "no_node", "virtual_address", "names", "cluster_cidr",
                                 "service_cluster_ip_range", "registries", "server_settings"])]

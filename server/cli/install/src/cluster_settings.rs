@@ -1,6 +1,8 @@
-//! The cluster's settings on an installed master: how they arrive from another master, with their files.
+//! The cluster's settings on an installed master: how they arrive from another master, with their
+//! files.
 //!
-//! Root writes those files only directly into `/etc/trireme`, where backups find them, and never over one of its own.
+//! Root writes those files only directly into `/etc/trireme`, where backups find them, and never
+//! over one of its own.
 
 use std::fs;
 use std::path::Path;
@@ -86,7 +88,8 @@ pub async fn receive(
     Ok(())
 }
 
-/// The same for an installed master that has joined again: the settings may have changed while it was no member.
+/// The same for an installed master that has joined again: the settings may have changed while it
+/// was no member.
 pub async fn receive_again(
     steps: &Steps,
     args: &Args,

@@ -1,6 +1,8 @@
-//! What a cluster has kept of the control plane that it took over. Every master needs it, so those that join read it from the cluster.
+//! What a cluster has kept of the control plane that it took over. Every master needs it, so those
+//! that join read it from the cluster.
 //!
-//! It holds private keys. It is stored encrypted by the keyring, which only masters have: the right to read Secrets is not enough.
+//! It holds private keys. It is stored encrypted by the keyring, which only masters have: the right
+//! to read Secrets is not enough.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -85,7 +87,8 @@ pub async fn check_published(client: &Client, transaction: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives a master that joins the files of its cluster, if that was taken over. Returns the settings at the take-over.
+/// Gives a master that joins the files of its cluster, if that was taken over. Returns the settings
+/// at the take-over.
 pub async fn receive(steps: &Steps, client: &Client) -> Result<Settings> {
     let found = match client.get(&format!("{CONFIG_MAPS}/{NAME}")).await {
         Err(error) if error.code() == 404 => return Ok(Settings::new()),

@@ -1,7 +1,8 @@
 //! `trireme install --replace-kubelet`: the agent takes the place of the kubelet on a drained node.
 //!
-//! The node keeps its name, its container runtime, its CNI plugin and kube-proxy. The kubelet's configuration and certificates are
-//! never changed, so it can be started again after `trireme uninstall`.
+//! The node keeps its name, its container runtime, its CNI plugin and kube-proxy. The kubelet's
+//! configuration and certificates are never changed, so it can be started again after
+//! `trireme uninstall`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -135,7 +136,8 @@ fn check_drained(node: &Node, pods: &[Value]) -> Result<()> {
     Ok(())
 }
 
-/// The settings of an agent that behaves as the kubelet of this command line. `ignored` are flags that the user does without.
+/// The settings of an agent that behaves as the kubelet of this command line. `ignored` are flags
+/// that the user does without.
 fn translate(command: &[String], ignored: &[String], errors: &mut ConfigErrors) -> Settings {
     let agent = trireme_agent::Args::augment_args(clap::Command::new("agent"));
     let mut result = Settings::new();
@@ -209,7 +211,8 @@ fn certificates(pem: &str) -> String {
     blocks.flat_map(|block| ["-----BEGIN ", block]).collect()
 }
 
-/// Stops the kubelet and its pods, and gives the agent its certificate. It does nothing once the agent has a unit.
+/// Stops the kubelet and its pods, and gives the agent its certificate. It does nothing once the
+/// agent has a unit.
 pub async fn retire(steps: &Steps, installation: &Installation) -> Result<()> {
     let Some(kubeconfig) =
         installation.kubelet_kubeconfig.as_ref().filter(|_| !units::path(units::NODE).exists())

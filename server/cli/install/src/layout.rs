@@ -85,7 +85,8 @@ impl Installation {
         }
     }
 
-    /// Whether a cluster knows this machine's name and role, so that a further run cannot choose them again.
+    /// Whether a cluster knows this machine's name and role, so that a further run cannot choose
+    /// them again.
     pub(crate) fn is_established(&self) -> bool {
         self.is_complete
             || self.kubelet_kubeconfig.is_some()

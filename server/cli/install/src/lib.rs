@@ -1,6 +1,8 @@
-//! `trireme install` and `trireme uninstall`: this machine becomes a master or a node under systemd, and stops being one.
+//! `trireme install` and `trireme uninstall`: this machine becomes a master or a node under
+//! systemd, and stops being one.
 //!
-//! Every step looks first whether it is done, so a second run changes nothing, and a run that failed can be repeated.
+//! Every step looks first whether it is done, so a second run changes nothing, and a run that
+//! failed can be repeated.
 
 mod address_hint;
 mod args;
@@ -124,7 +126,8 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
     })
 }
 
-/// Copies this program into place. Returns whether it replaces another build of a complete installation.
+/// Copies this program into place. Returns whether it replaces another build of a complete
+/// installation.
 fn install_binary(steps: &Steps, installation: &Installation) -> Result<bool> {
     let own = fs::read("/proc/self/exe").context("reading this program")?;
     let present = fs::read(BINARY).ok();

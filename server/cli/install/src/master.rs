@@ -204,7 +204,8 @@ pub fn back_up(steps: &Steps, installation: &Installation) -> Result<String> {
     Ok(file)
 }
 
-/// Joins here and not in the master's process, for its settings and its certificate's names come from the cluster.
+/// Joins here and not in the master's process, for its settings and its certificate's names come
+/// from the cluster.
 async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Result<()> {
     if !steps.begin(format_args!("join the cluster of {}", installation.join.join(", "))) {
         return Ok(());
@@ -306,7 +307,8 @@ pub fn issue_certificates(installation: &Installation) -> Result<()> {
     authority.read_or_issue(&tls("admin"), &administrator()).map(drop)
 }
 
-/// Once, for kubectl edits it. A link to the master's directory is replaced: only root may write what root's kubectl reads.
+/// Once, for kubectl edits it. A link to the master's directory is replaced: only root may write
+/// what root's kubectl reads.
 fn write_kubeconfig(steps: &Steps, installation: &Installation) -> Result<()> {
     let path = Path::new(kubeconfig::INSTALLED);
     if fs::read_link(path).is_ok_and(|target| target.starts_with(TLS)) {
@@ -365,7 +367,8 @@ pub fn registries(args: &Args) -> Result<Option<Vec<u8>>> {
     Ok(Some(text))
 }
 
-/// Stores what later masters take from the cluster. A restored one has it already, perhaps with another virtual address.
+/// Stores what later masters take from the cluster. A restored one has it already, perhaps with
+/// another virtual address.
 async fn publish_settings(client: &Client, installation: &Installation) -> Result<()> {
     let path = format!("{CONFIG_MAPS}/{SHARED}");
     let mut found = match client.get(&path).await {
@@ -393,7 +396,8 @@ async fn publish_settings(client: &Client, installation: &Installation) -> Resul
     Ok(())
 }
 
-/// Stores the registries for all nodes. Only `--registries` replaces those that the cluster has, and k3s' file does not.
+/// Stores the registries for all nodes. Only `--registries` replaces those that the cluster has,
+/// and k3s' file does not.
 async fn publish_registries(steps: &Steps, client: &Client, args: &Args) -> Result<()> {
     let Some(text) = registries(args)? else { return Ok(()) };
     let encoded = STANDARD.encode(text);

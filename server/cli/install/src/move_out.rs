@@ -11,8 +11,8 @@ use crate::{master, private_master, units};
 /// As the default of `trireme install --timeout`.
 const START_LIMIT: Duration = Duration::from_mins(3);
 
-/// Stops and disables this machine's master, and runs `work` with an address at which the master serves nobody else. When that
-/// fails, the master serves again.
+/// Stops and disables this machine's master, and runs `work` with an address at which the master
+/// serves nobody else. When that fails, the master serves again.
 pub async fn move_out(work: impl AsyncFnOnce(String) -> Result<()>) -> Result<()> {
     ensure!(rustix::process::geteuid().is_root(), "run this as root");
     let installation = Installation::read()?.filter(|found| found.is_master);

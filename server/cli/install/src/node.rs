@@ -20,7 +20,8 @@ use crate::{master, runtime, settings, units};
 
 /// Add-ons find the masters' machines by this label. Its value is empty, as with kubeadm.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
-/// How a Node's condition Ready reports a runtime without a CNI plugin. Its reason is the same for all causes, as with the kubelet.
+/// How a Node's condition Ready reports a runtime without a CNI plugin. Its reason is the same for
+/// all causes, as with the kubelet.
 const NETWORK_NOT_READY: &str = "NetworkReady=false";
 
 pub async fn install(
@@ -76,7 +77,8 @@ async fn start(
         let node = Node::from_json(client.get(&format!("/api/v1/nodes/{name}")).await?);
         let conditions = node.status().conditions();
         let message = conditions.condition("Ready").map_or("", |it| it.message());
-        // The plugin is deployed into the installed cluster, so the installation cannot wait for it.
+        // The plugin is deployed into the installed cluster, so the installation cannot wait for
+        // it.
         if has_other_cni && !installation.is_complete && message.starts_with(NETWORK_NOT_READY) {
             say!("{name} becomes ready when a CNI plugin runs on it (pod-network=none).");
             return Ok(());
@@ -104,7 +106,8 @@ async fn start(
     Ok(())
 }
 
-/// The Node may still be Ready from the previous agent. The new one must show that it runs the network and renews the Lease.
+/// The Node may still be Ready from the previous agent. The new one must show that it runs the
+/// network and renews the Lease.
 async fn check_restarted_agent(client: &Client, name: &str, restarted_us: i64) -> Result<()> {
     if let Some(problem) = server_network::restart_problem()? {
         bail!("the node's network does not work: {problem}");

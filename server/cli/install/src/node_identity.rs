@@ -1,4 +1,5 @@
-//! The identity of an installation's node: its name is no other machine's, and the cluster accepts its certificate.
+//! The identity of an installation's node: its name is no other machine's, and the cluster accepts
+//! its certificate.
 
 use std::fs;
 use std::path::Path;
@@ -19,7 +20,8 @@ use crate::steps::Steps;
 
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 
-/// Fails unless the token admits this machine under this name. A dry run checks only the CA, because the rest writes a request.
+/// Fails unless the token admits this machine under this name. A dry run checks only the CA,
+/// because the rest writes a request.
 pub async fn check_token(args: &Args, name: &str, token: &NodeToken) -> Result<()> {
     let ca_pem = token.authority(&args.join).await?;
     if args.dry_run {
@@ -32,8 +34,9 @@ pub async fn check_token(args: &Args, name: &str, token: &NodeToken) -> Result<(
         .map(drop)
 }
 
-/// Settles who has the Node of a master that has just joined, and could not look earlier. A master that replaces another locks that
-/// one's node out. One that has the name of any other node leaves the cluster again.
+/// Settles who has the Node of a master that has just joined, and could not look earlier. A master
+/// that replaces another locks that one's node out. One that has the name of any other node leaves
+/// the cluster again.
 pub async fn claim_for_master(client: &Client, installation: &Installation) -> Result<()> {
     if !installation.is_node {
         return Ok(());
@@ -60,7 +63,8 @@ pub async fn claim_for_master(client: &Client, installation: &Installation) -> R
     bail!("{taken}. The next attempt needs a new token")
 }
 
-/// Gives the node of a master a new certificate after `trireme cluster remove-node`. Returns whether it has.
+/// Gives the node of a master a new certificate after `trireme cluster remove-node`. Returns
+/// whether it has.
 pub async fn reissue_if_revoked(steps: &Steps, installation: &Installation) -> Result<bool> {
     let Ok(access) = installation.node_access() else { return Ok(false) };
     let is_due = installation.is_master

@@ -1,4 +1,5 @@
-//! The checks before anything is changed: the choices are settled, and all that is wrong is named at once.
+//! The checks before anything is changed: the choices are settled, and all that is wrong is named
+//! at once.
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, TcpListener, UdpSocket};
@@ -16,7 +17,8 @@ use crate::layout::{
 use crate::steps::{output, own_program};
 use crate::{master, node_identity, runtime, settings};
 
-/// The beginning of 2026. Certificates that are issued by an earlier clock have expired when it is set.
+/// The beginning of 2026. Certificates that are issued by an earlier clock have expired when it is
+/// set.
 const CLOCK_MIN_S: i64 = 1_767_225_600;
 /// Room for the binary, the log and a few images.
 const FREE_BYTES_MIN: u64 = 1 << 30;
@@ -138,7 +140,8 @@ fn local_addresses() -> Vec<IpAddr> {
     all.filter(|address| !address.is_loopback()).collect()
 }
 
-/// Refuses the flags that cannot change on an installed machine. A flag that is left out agrees with everything.
+/// Refuses the flags that cannot change on an installed machine. A flag that is left out agrees
+/// with everything.
 fn check_agreement(args: &Args, earlier: &Installation, errors: &mut ConfigErrors) {
     let given = shared(args);
     let differs = |given: &[String], known: &[String]| !given.is_empty() && given != known;

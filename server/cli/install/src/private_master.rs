@@ -1,4 +1,5 @@
-//! A master that no client knows: on free ports of the loopback, without controllers, for as long as one piece of work takes.
+//! A master that no client knows: on free ports of the loopback, without controllers, for as long
+//! as one piece of work takes.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::Stdio;
@@ -11,7 +12,8 @@ use crate::layout::{BINARY, USER};
 use crate::master;
 use crate::steps::wait_until;
 
-/// Runs `work` with the address of its API, as soon as that serves. The master is killed afterwards, which loses nothing.
+/// Runs `work` with the address of its API, as soon as that serves. The master is killed
+/// afterwards, which loses nothing.
 pub async fn run(
     settings: &str,
     limit: Duration,

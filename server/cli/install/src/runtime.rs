@@ -1,4 +1,5 @@
-//! The programs that a node needs: those of `--runtime-dir`, the machine's own, or the distribution's packages.
+//! The programs that a node needs: those of `--runtime-dir`, the machine's own, or the
+//! distribution's packages.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -40,7 +41,8 @@ pub fn search_path() -> Option<String> {
     own_dir().exists().then(|| format!("{}/bin:{system}", own_dir().display()))
 }
 
-/// The lines of the node's unit for such a runtime. They change with each copy, so that the node is restarted.
+/// The lines of the node's unit for such a runtime. They change with each copy, so that the node is
+/// restarted.
 pub fn unit_settings() -> String {
     let copied_s = fs::metadata(own_dir().join("bin")).map_or(0, |directory| directory.mtime());
     search_path()

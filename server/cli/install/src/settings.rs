@@ -1,4 +1,5 @@
-//! The configuration files of master and node. The administrator may edit them, so later runs change single keys only.
+//! The configuration files of master and node. The administrator may edit them, so later runs
+//! change single keys only.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -6,7 +7,8 @@ use api_json::Value;
 
 use crate::layout::{API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, Settings, TLS};
 
-/// The keys that an installation relies on, so that `--server-setting` and `--node-setting` may not have them.
+/// The keys that an installation relies on, so that `--server-setting` and `--node-setting` may not
+/// have them.
 pub const FIXED: [&str; 17] = [
     "advertise-api",
     "advertise-peer",

@@ -102,7 +102,8 @@ pub fn own_program() -> String {
     format!("/proc/{}/exe", std::process::id())
 }
 
-/// Runs a program, and returns what it printed. Variables of Trireme do not reach it: a unit would not have them either.
+/// Runs a program, and returns what it printed. Variables of Trireme do not reach it: a unit would
+/// not have them either.
 pub fn output(line: &[&str]) -> Result<String> {
     let (program, arguments) = line.split_first().context("no program")?;
     let mut command = Command::new(program);
@@ -126,7 +127,8 @@ pub fn output(line: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&done.stdout).into_owned())
 }
 
-/// The names and values of a command line's flags, in their order. A flag without a value is `true`.
+/// The names and values of a command line's flags, in their order. A flag without a value is
+/// `true`.
 pub fn flags(command: &[String]) -> impl Iterator<Item = (&str, &str)> {
     command.iter().enumerate().filter(|(_, word)| word.starts_with('-')).map(|(at, word)| {
         let next = command.get(at + 1).filter(|next| !next.starts_with('-'));

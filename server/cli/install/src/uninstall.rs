@@ -1,4 +1,5 @@
-//! `trireme uninstall`: the machine leaves its cluster, and all that `trireme install` has made is removed, except backups.
+//! `trireme uninstall`: the machine leaves its cluster, and all that `trireme install` has made is
+//! removed, except backups.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -25,7 +26,8 @@ const OTHER_MASTERS: &str = "/etc/trireme/.leaving";
 /// `trireme uninstall`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Keep objects, volumes, certificates, settings and membership for a later `trireme install`. Backups always stay.
+    /// Keep objects, volumes, certificates, settings and membership for a later `trireme install`.
+    /// Backups always stay.
     #[arg(long)]
     keep_data: bool,
     /// Continue even if the master cannot leave its cluster, or containers cannot be removed.
@@ -250,7 +252,8 @@ fn paths(installation: &Installation, keeps_data: bool) -> Vec<PathBuf> {
     paths
 }
 
-/// The real paths of the backup directories that have content. The administrator may have edited the settings.
+/// The real paths of the backup directories that have content. The administrator may have edited
+/// the settings.
 fn backup_directories(installation: &Installation) -> Vec<PathBuf> {
     let settings =
         fs::read(SERVER_SETTINGS).ok().and_then(|text| yaml::read(&text, PlainScalars::Text).ok());
@@ -278,7 +281,8 @@ fn remove_except(steps: &Steps, path: &Path, kept: &[PathBuf]) -> Result<()> {
     }
 }
 
-/// The files by which a killed command resumes go last: the record, and then that of an unfinished take-over.
+/// The files by which a killed command resumes go last: the record, and then that of an unfinished
+/// take-over.
 fn empty_etc() -> std::io::Result<()> {
     let mut entries = fs::read_dir(ETC)?.collect::<std::io::Result<Vec<_>>>()?;
     entries.sort_by_key(|it| {
@@ -294,7 +298,8 @@ fn empty_etc() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Never deletes through a mount: behind one that a driver has left may be a volume's data. A mount point itself stays, empty.
+/// Never deletes through a mount: behind one that a driver has left may be a volume's data. A mount
+/// point itself stays, empty.
 pub(crate) fn remove(steps: &Steps, path: &Path) -> Result<()> {
     let Ok(found) = fs::symlink_metadata(path) else { return Ok(()) };
     if !steps.begin(format_args!("remove {}", path.display())) {

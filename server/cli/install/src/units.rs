@@ -47,7 +47,8 @@ pub fn runs_a_replaced_binary(unit: &str) -> bool {
         .is_ok_and(|binary| binary.nlink() == 0)
 }
 
-/// Exists from before a change of a unit's files until the unit has read them, so that a repeated command still restarts it.
+/// Exists from before a change of a unit's files until the unit has read them, so that a repeated
+/// command still restarts it.
 fn restart_marker(unit: &str) -> PathBuf {
     PathBuf::from(format!("/run/{unit}.outdated"))
 }
@@ -72,7 +73,8 @@ pub fn write(steps: &Steps, unit: &str, file: &Path, content: &[u8], mode: u32) 
     steps.write(file, content, mode)
 }
 
-/// Writes and enables a unit, and returns whether it has changed. `service` has further lines of its section `[Service]`.
+/// Writes and enables a unit, and returns whether it has changed. `service` has further lines of
+/// its section `[Service]`.
 pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
     let text = match unit {
         MASTER => include_str!("../../../../deploy/systemd/trireme-server.service"),
@@ -103,7 +105,8 @@ pub fn enable(steps: &Steps, unit: &str, service: &str) -> Result<bool> {
     Ok(has_changed)
 }
 
-/// Returns whether the unit's proxy has changed. A shell without a proxy, as in an upgrade, changes nothing.
+/// Returns whether the unit's proxy has changed. A shell without a proxy, as in an upgrade, changes
+/// nothing.
 fn pass_on_proxy(steps: &Steps, unit: &str) -> Result<bool> {
     let shared = Installation::read()?.map(|installation| installation.shared).unwrap_or_default();
     let Some(text) = proxy::environment_file(|name| std::env::var(name).ok(), &shared) else {

@@ -17,7 +17,8 @@ const READY_LIMIT: Duration = Duration::from_secs(120);
 /// Between two looks at the Node: shorter than people notice.
 const POLL: Duration = Duration::from_millis(100);
 
-/// Starts the cluster with its real node. A machine that cannot be one leaves the cluster's shape as it was.
+/// Starts the cluster with its real node. A machine that cannot be one leaves the cluster's shape
+/// as it was.
 pub async fn up(layout: &mut Layout) -> Result<()> {
     ensure!(layout.shape.store_only.is_none(), "a --store-only cluster cannot have nodes");
     layout.shape.containers = true;

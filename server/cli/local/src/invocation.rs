@@ -1,4 +1,5 @@
-//! How the user calls these commands, for messages: by `./x` in a checkout, and by the binary's own name elsewhere.
+//! How the user calls these commands, for messages: by `./x` in a checkout, and by the binary's own
+//! name elsewhere.
 
 use std::fmt;
 use std::path::Path;

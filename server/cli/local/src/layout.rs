@@ -88,8 +88,8 @@ pub const REAL_NODE: &str = "local";
 const DEFAULT_BASE_PORT: u16 = 6440;
 
 impl Shape {
-    /// The ports of master `index`, counted from 0. The default base port gives the ports that etcd's and Kubernetes'
-    /// users expect; other base ports keep a cluster within 40 ports.
+    /// The ports of master `index`, counted from 0. The default base port gives the ports that
+    /// etcd's and Kubernetes' users expect; other base ports keep a cluster within 40 ports.
     pub fn ports(&self, index: usize) -> Ports {
         let i = u16::try_from(index).expect("a handful of masters");
         let base = self.base_port;

@@ -1,6 +1,7 @@
 //! `trireme local`: a cluster of processes on this machine, for `./x up` and its other commands.
 //!
-//! Its folder (`.trireme/`) holds the kubeconfig, certificates, and a folder for each process with its `pid`, `log` and data.
+//! Its folder (`.trireme/`) holds the kubeconfig, certificates, and a folder for each process with
+//! its `pid`, `log` and data.
 
 mod containers;
 mod invocation;
@@ -25,7 +26,8 @@ use trireme_pki::RenewalPolicy;
 use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
-/// How long a process may take to stop after SIGTERM before it is killed. Longer than a handover of leadership takes.
+/// How long a process may take to stop after SIGTERM before it is killed. Longer than a handover of
+/// leadership takes.
 const STOP_LIMIT: Duration = Duration::from_secs(10);
 
 /// `trireme local …`
@@ -59,7 +61,8 @@ pub enum Command {
         /// Serve only etcd's API, without Kubernetes. https requires client certificates.
         #[arg(long, value_name = "SCHEME", num_args = 0..=1, default_missing_value = "http", value_enum)]
         store_only: Option<StoreOnly>,
-        /// Flags of `trireme server` for masters started from now on, replacing earlier ones. {dir} is the master's directory.
+        /// Flags of `trireme server` for masters started from now on, replacing earlier ones. {dir}
+        /// is the master's directory.
         #[arg(last = true)]
         server_flags: Vec<String>,
     },
@@ -207,7 +210,8 @@ async fn down(dir: &std::path::Path) -> Result<()> {
         say!("no cluster in {}", dir.display());
         return Ok(());
     };
-    // Nodes first, so that they do not report masters going away; the masters together, since each hands over to another.
+    // Nodes first, so that they do not report masters going away; the masters together, since each
+    // hands over to another.
     let processes = layout.processes();
     let (masters, others): (Vec<_>, Vec<_>) =
         processes.iter().partition(|p| layout.is_master(&p.name));

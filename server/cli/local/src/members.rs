@@ -69,8 +69,8 @@ async fn join(layout: &mut Layout, index: usize, replica: bool) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the dead master that had this name is no member: as long as it has a vote, another that stops may cost the quorum.
-/// Returns what the new member waits for, empty when for nothing.
+/// Waits until the dead master that had this name is no member: as long as it has a vote, another
+/// that stops may cost the quorum. Returns what the new member waits for, empty when for nothing.
 async fn settled(client: &Client, name: &str) -> Result<String> {
     let mut tick = tokio::time::interval(Duration::from_millis(50));
     let alone = tokio::time::timeout(CHANGE_LIMIT, async {

@@ -51,8 +51,8 @@ impl Process {
         self.folder.join("log")
     }
 
-    /// Whether it runs. A pid is only believed when that process has this very folder or listen address on its command
-    /// line: pids are used again.
+    /// Whether it runs. A pid is only believed when that process has this very folder or listen
+    /// address on its command line: pids are used again.
     pub fn state(&self) -> ProcessState {
         let Ok(text) = fs::read_to_string(self.pid_path()) else { return ProcessState::Absent };
         let Ok(pid) = text.trim().parse::<i32>() else { return ProcessState::Stale };
@@ -88,7 +88,8 @@ impl Process {
         if let ProcessState::Running(_) = self.state() {
             return Ok(());
         }
-        // A killed predecessor may still hold the data folder. The new process reports one that holds it for good.
+        // A killed predecessor may still hold the data folder. The new process reports one that
+        // holds it for good.
         self.released(Duration::from_secs(10)).await;
         self.wait_for_ports(Duration::from_secs(10)).await?;
         fs::create_dir_all(&self.folder)
@@ -147,7 +148,8 @@ impl Process {
         self.check_ports()
     }
 
-    /// Waits until the kernel has released its ports and locks; false when it has not after `limit`.
+    /// Waits until the kernel has released its ports and locks; false when it has not after
+    /// `limit`.
     pub async fn released(&self, limit: Duration) -> bool {
         let mut tick = tokio::time::interval(Duration::from_millis(5));
         tokio::time::timeout(limit, async {
@@ -176,8 +178,8 @@ impl Process {
         !is_zombie || threads > 1
     }
 
-    /// Stops it: SIGTERM, and SIGKILL when that is not heeded within `limit`. Its ports and locks are free afterwards. False
-    /// when it did not run.
+    /// Stops it: SIGTERM, and SIGKILL when that is not heeded within `limit`. Its ports and locks
+    /// are free afterwards. False when it did not run.
     pub async fn stop(&self, limit: Duration) -> Result<bool> {
         let state = self.state();
         if let ProcessState::Running(pid) = state {
@@ -226,7 +228,8 @@ fn without_command_line(pid: i32) -> UnnamedProcess {
     }
 }
 
-/// Reads state and flags out of /proc/pid/stat (proc_pid_stat(5)); the flags are those of Linux's `include/linux/sched.h`.
+/// Reads state and flags out of /proc/pid/stat (proc_pid_stat(5)); the flags are those of Linux's
+/// `include/linux/sched.h`.
 fn parse_stat(stat: &str) -> UnnamedProcess {
     const PF_EXITING: u64 = 0x4;
     const PF_KTHREAD: u64 = 0x0020_0000;
@@ -243,7 +246,8 @@ fn parse_stat(stat: &str) -> UnnamedProcess {
     }
 }
 
-/// Whether /proc/pid/stat is that of a living child of `parent` that does not run its own program yet.
+/// Whether /proc/pid/stat is that of a living child of `parent` that does not run its own program
+/// yet.
 fn awaits_exec(stat: &str, parent: u32) -> bool {
     const PF_FORKNOEXEC: u32 = 0x40;
     let number =
@@ -314,7 +318,8 @@ mod tests {
             let folder = tempfile::tempdir().unwrap();
             let listener = std::net::TcpListener::bind(loopback(0)).unwrap();
             let ports = vec![("API", listener.local_addr().unwrap().port())];
-            // The kernel frees memory before it closes files, so this one holds its socket for long after its command line.
+            // The kernel frees memory before it closes files, so this one holds its socket for long
+            // after its command line.
             let script =
                 "import signal; memory = b'x' * (400 << 20); print(flush=True); signal.pause()";
             let mut child = Command::new("python3")

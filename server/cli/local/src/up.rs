@@ -83,7 +83,8 @@ pub fn issue_certificates(layout: &Layout, renewal: &RenewalPolicy) -> Result<()
         &authority.cert_pem,
         &admin,
     );
-    // Users set namespaces in it: it is written again only when the administrator's certificate has changed.
+    // Users set namespaces in it: it is written again only when the administrator's certificate has
+    // changed.
     let known = std::fs::read_to_string(layout.kubeconfig()).unwrap_or_default();
     if !kubeconfig::contains(&known, &admin) {
         trireme_pki::write_private(&layout.kubeconfig(), config.as_bytes())?;

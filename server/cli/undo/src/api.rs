@@ -94,8 +94,8 @@ pub trait Api: Sync {
         request: Request<'a>,
     ) -> BoxFuture<'a, Result<Value, Error>>;
 
-    /// The changes of the objects that a key stands for, from a revision on; only those of `user`, unless that is empty. Fails if
-    /// the history begins later.
+    /// The changes of the objects that a key stands for, from a revision on; only those of `user`,
+    /// unless that is empty. Fails if the history begins later.
     fn changes_since<'a>(
         &'a self,
         key: &'a Key,

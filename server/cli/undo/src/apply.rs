@@ -1,4 +1,5 @@
-//! Convergence: carries out plan after plan until nothing differs. Each write is conditional on what was read.
+//! Convergence: carries out plan after plan until nothing differs. Each write is conditional on
+//! what was read.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,9 +21,11 @@ use crate::{data, diff, finalizers, kinds, managers, owners, status};
 const POLL: Duration = Duration::from_millis(100);
 /// The pause grows up to this while nothing succeeds.
 const POLL_MAX: Duration = Duration::from_secs(1);
-/// How often a step is refused or changed back before the undo gives it up. Other steps may remove the cause in between.
+/// How often a step is refused or changed back before the undo gives it up. Other steps may remove
+/// the cause in between.
 const ATTEMPTS: u32 = 5;
-/// How long the same finalizers may hold deletions. A quick cleanup ends within it, and a person does not wait longer for advice.
+/// How long the same finalizers may hold deletions. A quick cleanup ends within it, and a person
+/// does not wait longer for advice.
 const FINALIZER_PATIENCE: Duration = Duration::from_secs(5);
 /// A plan with more steps reports its progress after this many, and not each step.
 const PROGRESS_EVERY: usize = 100;
@@ -43,8 +46,8 @@ struct Round {
 }
 
 impl Undo<'_> {
-    /// Writes until a plan has no step that can succeed, or none has succeeded for `timeout`. Returns the last plan; if that has no
-    /// problems, the target was read back.
+    /// Writes until a plan has no step that can succeed, or none has succeeded for `timeout`.
+    /// Returns the last plan; if that has no problems, the target was read back.
     ///
     /// # Errors
     /// When the cluster cannot be read.
@@ -147,7 +150,8 @@ impl Undo<'_> {
         round
     }
 
-    /// Whether a step must wait for an object. A StatefulSet or an operator would put an empty claim in a missing one's place.
+    /// Whether a step must wait for an object. A StatefulSet or an operator would put an empty
+    /// claim in a missing one's place.
     fn needs(&self, step: &Step, needed: &Key) -> bool {
         let key = &step.key;
         let is_of_operator = needed.is(CLAIMS)
@@ -212,7 +216,8 @@ impl Undo<'_> {
         let mut body = kinds::fresh(key, &wanted.object);
         status::hold(key, &mut body, &wanted.object);
         for owner in owners::wanted(api, &self.resources, key, wanted, &Value::Null).await? {
-            // Until its owner is reverted, an operator would delete a dependent again. A later plan links the two.
+            // Until its owner is reverted, an operator would delete a dependent again. A later plan
+            // links the two.
             let owner_key = self.log.keys.get(owner.uid());
             if !owner_key.is_some_and(|it| it.is_custom() && self.target.contains_key(it)) {
                 meta_mut(&mut body).entry(ObjectMeta::OWNER_REFERENCES).push(owner);
@@ -222,7 +227,8 @@ impl Undo<'_> {
             Err(error) if error.code == 422 && key.is("services") => {
                 return self.restore_service(key, &body, error).await;
             }
-            // A controller creates the default account as soon as the namespace is back, and pods copy its pull secrets.
+            // A controller creates the default account as soon as the namespace is back, and pods
+            // copy its pull secrets.
             Err(error)
                 if error.code == 409 && key.is("serviceaccounts") && key.name == "default" =>
             {
@@ -253,7 +259,8 @@ impl Undo<'_> {
         Ok(())
     }
 
-    /// Creates a Service whose address or some of whose node ports are taken, with all that are free.
+    /// Creates a Service whose address or some of whose node ports are taken, with all that are
+    /// free.
     async fn restore_service(&self, key: &Key, body: &Value, refusal: Error) -> Result<(), Error> {
         for fallback in kinds::service_fallbacks(body) {
             let created = match self.api.create(key, &fallback).await {
@@ -325,7 +332,8 @@ impl Undo<'_> {
     }
 }
 
-/// The API refuses custom objects, and objects under a quota, until a controller has seen the definition or the quota.
+/// The API refuses custom objects, and objects under a quota, until a controller has seen the
+/// definition or the quota.
 fn is_in_effect(key: &Key, object: &Value) -> bool {
     let quota = ResourceQuota::of(object);
     match key.kind().as_str() {

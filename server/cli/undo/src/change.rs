@@ -7,7 +7,8 @@ use api_types::meta::{ObjectMeta, PartialObjectMetadata};
 use api_types::{View, time};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
-/// The accounts in `kube-system` of the cluster's own controllers, in this release and earlier ones, that do not end in `-controller`.
+/// The accounts in `kube-system` of the cluster's own controllers, in this release and earlier
+/// ones, that do not end in `-controller`.
 const CONTROLLER_ACCOUNTS: &[&str] = &[
     "bootstrap-signer",
     "cidrAllocator",
@@ -254,7 +255,8 @@ impl Change {
         self.previous.is_null() && !self.object.is_null()
     }
 
-    /// Whether it is the request to delete the object. With finalizers or a grace period, a later write removes the object.
+    /// Whether it is the request to delete the object. With finalizers or a grace period, a later
+    /// write removes the object.
     pub fn is_deletion(&self) -> bool {
         !self.previous.is_null()
             && !is_terminating(&self.previous)

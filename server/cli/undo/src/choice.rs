@@ -12,7 +12,8 @@ use crate::change::{Change, Key, is_terminating, meta, meta_mut};
 pub struct Choice {
     /// Oldest first.
     pub changes: Vec<Change>,
-    /// Whether objects return whole to the moment before the first change. Otherwise the later changes of others stay.
+    /// Whether objects return whole to the moment before the first change. Otherwise the later
+    /// changes of others stay.
     pub is_exact: bool,
     /// Objects and types that stay as they are.
     pub excluded: Vec<Key>,
@@ -40,8 +41,9 @@ impl Choice {
     }
 }
 
-/// The change that the bare name of an object stands for: its last deletion or edit, or else its creation. The writes of an undo do
-/// not count, so a repeated command chooses the same change. Nor does metadata from the operator that writes its status.
+/// The change that the bare name of an object stands for: its last deletion or edit, or else its
+/// creation. The writes of an undo do not count, so a repeated command chooses the same change. Nor
+/// does metadata from the operator that writes its status.
 pub fn last_change(changes: &[Change]) -> Option<&Change> {
     let status_updates = changes.iter().filter(|it| {
         it.is_by_program()
@@ -57,8 +59,9 @@ pub fn last_change(changes: &[Change]) -> Option<&Change> {
         .or_else(|| changes.iter().rfind(|it| it.is_creation() && !it.is_by_undo()))
 }
 
-/// The change that the user may mean instead of `last`. A ServiceAccount that has only written metadata may be a pipeline
-/// that made a mistake, or an operator that took note of somebody else's.
+/// The change that the user may mean instead of `last`. A ServiceAccount that has only written
+/// metadata may be a pipeline that made a mistake, or an operator that took note of somebody
+/// else's.
 pub fn other_candidate<'a>(changes: &'a [Change], last: &Change) -> Option<&'a Change> {
     let may_be_note = |change: &Change| change.is_by_program() && change.is_of_metadata();
     if !may_be_note(last) {

@@ -1,4 +1,5 @@
-//! The objects that hold data, and their owners. An undo deletes none of them, and never takes a new snapshot under an old name.
+//! The objects that hold data, and their owners. An undo deletes none of them, and never takes a
+//! new snapshot under an old name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +11,8 @@ use crate::change::{CLAIMS, Key, VOLUMES, meta};
 use crate::log::Log;
 use crate::{owners, volumes};
 
-/// The fields of a snapshot's source that name an existing snapshot. Any other source requests a new one.
+/// The fields of a snapshot's source that name an existing snapshot. Any other source requests a
+/// new one.
 const EXISTING_SOURCES: [&str; 4] = [
     "volumeSnapshotContentName",
     "snapshotHandle",
@@ -59,8 +61,9 @@ pub fn ancestors<'a>(log: &'a Log, object: &'a Value) -> BTreeSet<&'a Key> {
     found
 }
 
-/// The objects of a namespace that hold data, and their owners, each with such an object. `None` if the user may not list claims.
-/// The log has the owners that matter: those that were created after its start.
+/// The objects of a namespace that hold data, and their owners, each with such an object. `None` if
+/// the user may not list claims. The log has the owners that matter: those that were created after
+/// its start.
 pub async fn holders(
     api: &dyn Api,
     log: &Log,

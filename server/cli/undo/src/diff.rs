@@ -1,6 +1,8 @@
-//! Differences between two versions of an object, field by field, and how to take them back in a third.
+//! Differences between two versions of an object, field by field, and how to take them back in a
+//! third.
 //!
-//! Items of a list are matched by `name` where each has its own, as containers, ports and variables do. Other lists are one value.
+//! Items of a list are matched by `name` where each has its own, as containers, ports and variables
+//! do. Other lists are one value.
 
 use api_json::{Map, Value};
 use api_kinds::core::secret::is_confidential;
@@ -11,7 +13,8 @@ use crate::change::{Change, Key, meta_mut};
 
 /// `kubectl apply` repeats the whole object in this annotation.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-/// Two texts whose differing parts have more lines than this are shown as replaced: comparing costs the square.
+/// Two texts whose differing parts have more lines than this are shown as replaced: comparing costs
+/// the square.
 const MOST_LINES: usize = 1000;
 
 /// An object without what the server keeps for itself, and without its status.
@@ -32,7 +35,8 @@ fn without_bookkeeping(object: &Value) -> Value {
     object
 }
 
-/// The lines that show an update: `- field: old` and `+ field: new`. The confidential values of a Secret are left out.
+/// The lines that show an update: `- field: old` and `+ field: new`. The confidential values of a
+/// Secret are left out.
 pub fn lines(key: &Key, before: &Value, after: &Value, with_status: bool) -> Vec<String> {
     let [before, after] =
         [before, after].map(|it| if with_status { without_bookkeeping(it) } else { intent(it) });
@@ -148,7 +152,8 @@ pub struct Edit {
     pub after: Value,
 }
 
-/// Takes `edits` back in `object`, the last one first. Returns the fields that have got another value since; they keep it.
+/// Takes `edits` back in `object`, the last one first. Returns the fields that have got another
+/// value since; they keep it.
 pub fn revert(object: &mut Value, edits: &[Edit]) -> Vec<String> {
     let mut kept = Vec::new();
     for edit in edits.iter().rev() {
@@ -169,7 +174,8 @@ fn revert_value(path: &str, values: [&Value; 3], kept: &mut Vec<String>) -> Valu
     if now == after {
         return before.clone();
     }
-    // A struct that one side has removed is not made again from some of its fields. Plain maps have no required fields.
+    // A struct that one side has removed is not made again from some of its fields. Plain maps have
+    // no required fields.
     let is_whole =
         [".labels", ".annotations", ".nodeSelector"].iter().any(|map| path.ends_with(map))
             || ["data", "binaryData"].contains(&path)
@@ -205,7 +211,8 @@ fn revert_value(path: &str, values: [&Value; 3], kept: &mut Vec<String>) -> Valu
     }
 }
 
-/// The versions of a value that has named parts: a map, or a list of named items. An absent version has no parts.
+/// The versions of a value that has named parts: a map, or a list of named items. An absent version
+/// has no parts.
 struct Parts<const N: usize> {
     maps: [Map; N],
     is_list: bool,

@@ -1,4 +1,5 @@
-//! Deletions that finalizers hold. The API cannot cancel a deletion: the object has to go before it can come back.
+//! Deletions that finalizers hold. The API cannot cancel a deletion: the object has to go before it
+//! can come back.
 
 use api_json::Value;
 use api_types::meta::{DeleteOptions, ObjectMeta};
@@ -33,7 +34,8 @@ pub fn finalizing_users<'a>(log: &'a Log, deletion: &Change) -> Vec<&'a str> {
     by_operators.map(|change| change.user.as_str()).collect()
 }
 
-/// Whether a label or an annotation names an application. Argo CD, Flux and Helm track their objects so, without owner references.
+/// Whether a label or an annotation names an application. Argo CD, Flux and Helm track their
+/// objects so, without owner references.
 pub fn names(object: &Value, application: &str) -> bool {
     let mut values = meta(object).labels().iter().chain(meta(object).annotations().iter());
     values.any(|(_, value)| {
@@ -41,7 +43,8 @@ pub fn names(object: &Value, application: &str) -> bool {
     })
 }
 
-/// Lets a terminating object go without its cleanup. Its dependents stay, and so does a volume's data.
+/// Lets a terminating object go without its cleanup. Its dependents stay, and so does a volume's
+/// data.
 pub async fn release(api: &dyn Api, key: &Key, object: &Value) -> Result<(), Error> {
     if key.is(VOLUMES) {
         api.edit(key, object, &|volume| volumes::retain(volume, false)).await?;

@@ -1,4 +1,5 @@
-//! What restoring a deleted object means for each kind: whether it comes back, in which form, and how early.
+//! What restoring a deleted object means for each kind: whether it comes back, in which form, and
+//! how early.
 
 use api_json::Value;
 use api_kinds::storage::local_path;
@@ -17,7 +18,8 @@ use crate::diff::{Edit, intent};
 /// The annotation of a token's Secret that names its ServiceAccount.
 pub const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
-/// What others need comes first. Policies precede what they apply to, so that no pod starts without them.
+/// What others need comes first. Policies precede what they apply to, so that no pod starts without
+/// them.
 const FIRST: &[&str] = &[
     DEFINITIONS,
     NAMESPACES,
@@ -38,8 +40,9 @@ const FIRST: &[&str] = &[
     "services",
     "endpoints",
 ];
-/// Any workload with a matching selector would adopt a ControllerRevision without an owner. A namespace may have been above its
-/// quota. The others send requests to servers, which must be back first.
+/// Any workload with a matching selector would adopt a ControllerRevision without an owner. A
+/// namespace may have been above its quota. The others send requests to servers, which must be back
+/// first.
 const LAST: &[&str] = &[
     "controllerrevisions.apps",
     "resourcequotas",
@@ -63,7 +66,8 @@ pub fn is_revision(key: &Key, object: &Value) -> bool {
     (key.is("replicasets.apps") || key.is("controllerrevisions.apps")) && has_controller(object)
 }
 
-/// Whether a controller makes such an object again from others. A restored one would be a second, or stale.
+/// Whether a controller makes such an object again from others. A restored one would be a second,
+/// or stale.
 pub fn is_derived(key: &Key, object: &Value) -> bool {
     let meta = meta(object);
     match key.kind().as_str() {
@@ -107,7 +111,8 @@ pub fn reserve_by_name(volume: &mut Value) {
     }
 }
 
-/// The object to create in place of a deleted one: without owners, and without what named the old UID or was assigned to it.
+/// The object to create in place of a deleted one: without owners, and without what named the old
+/// UID or was assigned to it.
 pub fn fresh(key: &Key, old: &Value) -> Value {
     let mut object = intent(old);
     meta_mut(&mut object).remove(ObjectMeta::OWNER_REFERENCES);
@@ -141,7 +146,8 @@ pub fn fresh(key: &Key, old: &Value) -> Value {
         CLAIMS => remove_annotation(meta_mut(&mut object), "pv.kubernetes.io/bind-completed"),
         VOLUMES => {
             reserve_by_name(&mut object);
-            // A node takes a volume of 0.3.0 with a new creation time for a new one, and would give it an empty directory.
+            // A node takes a volume of 0.3.0 with a new creation time for a new one, and would give
+            // it an empty directory.
             let volume = PersistentVolume::of(old);
             if local_path::is_provisioned(volume) && local_path::was_mounted(volume).is_none() {
                 meta_mut(&mut object).annotations_mut().insert(local_path::MOUNTED, "true");
@@ -237,7 +243,8 @@ pub fn add_taints(node: &mut Value, taints: Vec<Taint>) {
     }
 }
 
-/// Fields that the cluster assigns: the resource, the map that has them, and the prefixes of their names.
+/// Fields that the cluster assigns: the resource, the map that has them, and the prefixes of their
+/// names.
 type Assigned = (&'static str, &'static str, &'static [&'static str]);
 
 const ANNOTATIONS: &str = "/metadata/annotations";

@@ -1,8 +1,9 @@
 //! Undo: brings objects back to an earlier state.
 //!
-//! A [`Choice`] of changes resolves to a target: objects by name, as they were. [`Undo::plan`] compares the target with the present,
-//! and [`Undo::converge`] writes and compares again until nothing differs. No progress is stored, so an undo can be interrupted and
-//! repeated. Requests and time go through [`api::Api`], so that `trireme undo` and the simulator run the same code.
+//! A [`Choice`] of changes resolves to a target: objects by name, as they were. [`Undo::plan`]
+//! compares the target with the present, and [`Undo::converge`] writes and compares again until
+//! nothing differs. No progress is stored, so an undo can be interrupted and repeated. Requests and
+//! time go through [`api::Api`], so that `trireme undo` and the simulator run the same code.
 
 pub mod api;
 mod apply;

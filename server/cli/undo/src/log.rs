@@ -1,4 +1,5 @@
-//! The part of the history that an undo has read. An object's last change in it is the object's present state.
+//! The part of the history that an undo has read. An object's last change in it is the object's
+//! present state.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +37,8 @@ impl Log {
         }
     }
 
-    /// Follows a user's changes in a scope; everybody's if `user` is empty. Returns whether that adds any.
+    /// Follows a user's changes in a scope; everybody's if `user` is empty. Returns whether that
+    /// adds any.
     pub fn follow(&mut self, scope: Key, user: &str, since: u64) -> bool {
         let is_followed = self
             .unread
@@ -52,7 +54,8 @@ impl Log {
     pub async fn refresh(&mut self, api: &dyn Api) -> Result<(), Error> {
         for ((scope, user), since) in self.unread.clone() {
             let (changes, revision) = match api.changes_since(&scope, &user, since).await {
-                // A tenant may not see its Namespace, but then it sees no past from before that Namespace either.
+                // A tenant may not see its Namespace, but then it sees no past from before that
+                // Namespace either.
                 Err(error) if error.code == 403 && !self.by_key.contains_key(&scope) => continue,
                 answer => answer?,
             };
@@ -90,8 +93,8 @@ impl Log {
         self.since(key, revision).iter().rfind(|change| change.is_creation())
     }
 
-    /// Brings a custom object's changes into one served API version: the history has each in the storage version of its time.
-    /// Returns whether any was in another.
+    /// Brings a custom object's changes into one served API version: the history has each in the
+    /// storage version of its time. Returns whether any was in another.
     pub async fn convert(
         &mut self,
         api: &dyn Api,

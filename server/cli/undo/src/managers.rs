@@ -1,5 +1,5 @@
-//! Field managers. An undo becomes the manager of the fields that it writes, and the next server-side apply would conflict with it.
-//! So it hands them back in a second write.
+//! Field managers. An undo becomes the manager of the fields that it writes, and the next
+//! server-side apply would conflict with it. So it hands them back in a second write.
 
 use api_json::{Map, Value};
 use api_types::View;

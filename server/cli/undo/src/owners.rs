@@ -1,7 +1,8 @@
 //! Owner references across an undo.
 //!
-//! A restored object has a new UID. The garbage collector would delete a dependent that names the old one, and a controller would
-//! replace dependents that are not back yet. So dependents are created first, without those owners, and are linked to them by name.
+//! A restored object has a new UID. The garbage collector would delete a dependent that names the
+//! old one, and a controller would replace dependents that are not back yet. So dependents are
+//! created first, without those owners, and are linked to them by name.
 
 use std::collections::BTreeSet;
 
@@ -90,8 +91,8 @@ pub async fn wanted(
     Ok(owners)
 }
 
-/// The dependents of deleted owners, given by namespace and UID, that the garbage collector has not reached. They are not in the
-/// history yet.
+/// The dependents of deleted owners, given by namespace and UID, that the garbage collector has not
+/// reached. They are not in the history yet.
 pub async fn uncollected(
     api: &dyn Api,
     resources: &[Resource],
@@ -114,7 +115,8 @@ pub async fn uncollected(
         let lists: Vec<_> = paths.iter().map(|path| api.send(path, Request::Get)).collect();
         for (list, resource) in join_all(lists).await.into_iter().zip(collected) {
             let list = match list {
-                // What the user may not list, the user cannot restore. A conversion webhook that is down gives 500.
+                // What the user may not list, the user cannot restore. A conversion webhook that is
+                // down gives 500.
                 Err(error) if [403, 404, 405, 500].contains(&error.code) => continue,
                 list => list?,
             };

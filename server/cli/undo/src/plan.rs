@@ -1,4 +1,5 @@
-//! The plan of an undo: how the present differs from the target, and the next write for each object.
+//! The plan of an undo: how the present differs from the target, and the next write for each
+//! object.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,7 +130,8 @@ pub struct Undo<'a> {
     pub(crate) own_namespaces: BTreeSet<String>,
     /// The namespace and UID of deleted owners that have no dependents left.
     collected: BTreeSet<(String, String)>,
-    /// The erased volumes of all plans of this run. Once such a volume is back, no object shows that it was erased.
+    /// The erased volumes of all plans of this run. Once such a volume is back, no object shows
+    /// that it was erased.
     erased: BTreeSet<Note>,
 }
 
@@ -198,7 +200,8 @@ impl<'a> Undo<'a> {
         Ok(plan)
     }
 
-    /// Reads the history until it has all of the target. Returns the dependents that are not in it yet.
+    /// Reads the history until it has all of the target. Returns the dependents that are not in it
+    /// yet.
     async fn resolve(&mut self) -> Result<Vec<Key>, Error> {
         if self.resources.is_empty() {
             self.resources = self.api.resources().await?;
@@ -338,7 +341,8 @@ impl<'a> Undo<'a> {
         Ok(())
     }
 
-    /// Deletes what the chosen changes created, unless that would take data or another person's work with it.
+    /// Deletes what the chosen changes created, unless that would take data or another person's
+    /// work with it.
     async fn plan_deletions(&self, plan: &mut Plan) -> Result<(), Error> {
         let is_foreign = |it: &&Change| {
             !self.choice.has(it) && !it.is_by_undo() && !it.is_deletion() && it.is_work()
@@ -420,7 +424,8 @@ impl<'a> Undo<'a> {
         Ok(())
     }
 
-    /// A new namespace of the same name may be another tenant's, who must not get the old one's Secrets and volumes.
+    /// A new namespace of the same name may be another tenant's, who must not get the old one's
+    /// Secrets and volumes.
     fn is_in_newer_namespace(&self, key: &Key, since: u64) -> bool {
         let namespace = Key::core(NAMESPACES, "", key.home());
         let Some(creation) = self.log.creation(&namespace, since) else { return false };
@@ -708,7 +713,8 @@ impl<'a> Undo<'a> {
         Ok(())
     }
 
-    /// Drops the reverts that would make an operator delete a claim, and names the data that a revert does not bring back.
+    /// Drops the reverts that would make an operator delete a claim, and names the data that a
+    /// revert does not bring back.
     fn check_reactions(&self, plan: &mut Plan) {
         for reaction in reactions::find(&self.log, &self.choice) {
             let owner = &reaction.edit.key;

@@ -1,6 +1,8 @@
-//! Operators' reactions to updates of custom objects: a lower number of replicas deletes claims, and a higher one creates them.
+//! Operators' reactions to updates of custom objects: a lower number of replicas deletes claims,
+//! and a higher one creates them.
 //!
-//! The history does not say why an operator wrote. A write counts as a reaction to the owner's last edit before it.
+//! The history does not say why an operator wrote. A write counts as a reaction to the owner's last
+//! edit before it.
 
 use crate::change::{CLAIMS, Change, Key, is_alive};
 use crate::choice::Choice;
@@ -66,7 +68,8 @@ impl Reaction<'_> {
         self.write.is_deletion() && data::holds_data(&self.write.key, &self.write.previous)
     }
 
-    /// Whether the edit has added a claim that has a volume by now. The operator may delete it when the edit is reverted.
+    /// Whether the edit has added a claim that has a volume by now. The operator may delete it when
+    /// the edit is reverted.
     pub fn adds_claim(&self, log: &Log) -> bool {
         let key = &self.write.key;
         key.is(CLAIMS)

@@ -1,4 +1,5 @@
-//! Status that decides what runs: a Job's progress, a StatefulSet's current revision, and all of a custom object's.
+//! Status that decides what runs: a Job's progress, a StatefulSet's current revision, and all of a
+//! custom object's.
 
 use api_json::Value;
 use api_types::View;
@@ -19,7 +20,8 @@ fn is_in_rollout(set: &Value) -> bool {
     status.current_revision() != status.update_revision()
 }
 
-/// Whether a StatefulSet's rollout had not reached a pod. A new StatefulSet would create it from the newest template.
+/// Whether a StatefulSet's rollout had not reached a pod. A new StatefulSet would create it from
+/// the newest template.
 pub fn is_held_back(pod: &Value, set: &Value) -> bool {
     let revision = meta(pod).labels().get("controller-revision-hash");
     is_in_rollout(set) && revision != Some(StatefulSet::of(set).status().update_revision())

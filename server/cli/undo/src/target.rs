@@ -1,7 +1,9 @@
-//! The target of an undo: a pure function from the history and a choice to the objects that the user wants.
+//! The target of an undo: a pure function from the history and a choice to the objects that the
+//! user wants.
 //!
-//! It has the objects of the chosen changes, and those that controllers have deleted or orphaned in reaction. Objects count by name,
-//! so the target stays the same when one is created again, whoever creates it.
+//! It has the objects of the chosen changes, and those that controllers have deleted or orphaned in
+//! reaction. Objects count by name, so the target stays the same when one is created again, whoever
+//! creates it.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -108,7 +110,8 @@ impl Resolver<'_> {
         let deletions: Vec<&Change> =
             log.by_key.values().flatten().filter(|change| change.is_deletion()).collect();
         let mut dependents: BTreeMap<&str, Vec<&Change>> = BTreeMap::new();
-        // What a person has deleted in the meantime was not meant to stay. An operator may delete its own dependents.
+        // What a person has deleted in the meantime was not meant to stay. An operator may delete
+        // its own dependents.
         for deletion in
             deletions.iter().filter(|it| it.is_by_program() && !planted!(UndoForgetsDependents))
         {
@@ -162,7 +165,8 @@ impl Resolver<'_> {
         }
     }
 
-    /// Adds the deleted claims of StatefulSets that get pods back, themselves or through their operator: they would make empty ones.
+    /// Adds the deleted claims of StatefulSets that get pods back, themselves or through their
+    /// operator: they would make empty ones.
     fn add_claims(&mut self) {
         let log = self.log;
         for set in log.by_key.keys().filter(|key| key.is(STATEFUL_SETS)) {
@@ -200,7 +204,8 @@ impl Resolver<'_> {
         }
     }
 
-    /// Adds the data that operators have deleted because of a chosen edit, and the Secrets that went with a claim.
+    /// Adds the data that operators have deleted because of a chosen edit, and the Secrets that
+    /// went with a claim.
     fn add_reactions(&mut self) {
         let mut deletions = reactions::find(self.log, self.choice);
         deletions.retain(|it| it.write.is_deletion() && it.other_cause.is_none());

@@ -13,7 +13,8 @@ use crate::{Choice, Undo, kinds, last_change, managers, other_candidate};
 
 const SYSTEM: &str = "system:serviceaccount:kube-system:generic-garbage-collector";
 
-/// A cluster that records its writes. Those of `jane` are the ones to undo, and `admin` undoes them.
+/// A cluster that records its writes. Those of `jane` are the ones to undo, and `admin` undoes
+/// them.
 #[derive(Default)]
 struct World {
     initial: Vec<(Key, Value)>,

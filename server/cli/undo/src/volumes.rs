@@ -1,4 +1,5 @@
-//! Claims and their volumes. A claim returns with its old volume, or stays Pending; no step deletes a volume's data.
+//! Claims and their volumes. A claim returns with its old volume, or stays Pending; no step deletes
+//! a volume's data.
 //!
 //! [`next`] derives each write from the live objects, so an interrupted undo continues anywhere.
 
@@ -140,11 +141,13 @@ pub fn update_deletes_data(key: &Key, live: &Value, new: &Value) -> bool {
 pub enum DataLoss {
     /// The volume cannot return.
     Final(String),
-    /// This node has erased the directory. The volume can return, because its pods wait until a backup is put there.
+    /// This node has erased the directory. The volume can return, because its pods wait until a
+    /// backup is put there.
     Erased(String),
 }
 
-/// Why the data of a volume that was released and deleted is gone, if it is. A node names the folders that it keeps in annotations.
+/// Why the data of a volume that was released and deleted is gone, if it is. A node names the
+/// folders that it keeps in annotations.
 pub async fn data_loss(api: &dyn Api, volume: &Value) -> Result<Option<DataLoss>, Error> {
     if is_destroyed_with_claim(volume) {
         return Ok(Some(DataLoss::Final(DESTROYED.to_owned())));
@@ -168,7 +171,8 @@ pub async fn data_loss(api: &dyn Api, volume: &Value) -> Result<Option<DataLoss>
     Ok(Some(DataLoss::Erased(node.to_owned())))
 }
 
-/// The warning for a volume that returns after its node has erased it. Only the node knows whether a backup is there already.
+/// The warning for a volume that returns after its node has erased it. Only the node knows whether
+/// a backup is there already.
 pub fn erasure_warning(node: &str, volume: &Value) -> String {
     let volume = PersistentVolume::of(volume);
     if local_path::was_mounted(volume) == Some(false) {
@@ -211,7 +215,8 @@ async fn obstacle(
         }
         None if claim_ref(old).uid() != uid => match data_loss(api, old).await? {
             Some(DataLoss::Final(why)) => Some(why),
-            // A workload that runs on a newer volume is not stopped for a directory that may be absent.
+            // A workload that runs on a newer volume is not stopped for a directory that may be
+            // absent.
             Some(DataLoss::Erased(node)) if !["", meta(old).name()].contains(&name(claim)) => {
                 advice = "copy the files of a backup into the claim's newer volume";
                 Some(format!("{node} no longer has its data"))
@@ -237,7 +242,8 @@ async fn users(api: &dyn Api, claim: &Key) -> Result<Vec<Value>, Error> {
     Ok(pods)
 }
 
-/// The next step towards a claim that is bound as `wanted` was. `old` is its volume of that time; `null` if the user may not see it.
+/// The next step towards a claim that is bound as `wanted` was. `old` is its volume of that time;
+/// `null` if the user may not see it.
 pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Result<Next, Error> {
     let volume_key = key_of(wanted);
     let volume = api.find_visible(&volume_key.path("v1")).await?;
@@ -306,8 +312,8 @@ pub async fn next(api: &dyn Api, key: &Key, wanted: &Value, old: &Value) -> Resu
     })
 }
 
-/// The next step in removing a newer claim that has another volume. The old volume is reserved, so the next claim gets that one,
-/// even if a controller creates it.
+/// The next step in removing a newer claim that has another volume. The old volume is reserved, so
+/// the next claim gets that one, even if a controller creates it.
 async fn remove_replacement(api: &dyn Api, key: &Key, claim: Value) -> Result<Option<Next>, Error> {
     let mut pods = users(api, key).await?;
     if let Some(pod) = pods.iter().find(|pod| !kinds::has_controller(pod)) {

@@ -37,7 +37,8 @@ impl Wanted {
         Self { goal, object, since, edits: Vec::new(), is_exact: false }
     }
 
-    /// The live object with the wanted values, and the fields that keep a later value of somebody else.
+    /// The live object with the wanted values, and the fields that keep a later value of somebody
+    /// else.
     pub fn applied_to(&self, key: &Key, live: &Value) -> (Value, Vec<String>) {
         let whole = Edit { before: self.object.clone(), after: live.clone() };
         let edits = if self.is_exact { std::slice::from_ref(&whole) } else { &self.edits };

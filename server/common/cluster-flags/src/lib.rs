@@ -1,4 +1,5 @@
-//! The flags with which every command finds its cluster and the user's credentials, as kubectl does.
+//! The flags with which every command finds its cluster and the user's credentials, as kubectl
+//! does.
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
@@ -14,7 +15,8 @@ use trireme_pki::kubeconfig::INSTALLED;
 
 /// The kubeconfig that `./x up` writes: the default, before kubectl's own.
 const LOCAL: &str = ".trireme/kubeconfig";
-/// The binary's name as a plugin of kubectl. It then works on kubectl's cluster, and has no defaults of its own.
+/// The binary's name as a plugin of kubectl. It then works on kubectl's cluster, and has no
+/// defaults of its own.
 const PLUGIN: &str = "kubectl-trireme";
 /// The heading of the flags that select a cluster.
 pub const HEADING: &str = "Cluster connection";
@@ -22,8 +24,8 @@ pub const HEADING: &str = "Cluster connection";
 /// How a command finds a cluster.
 #[derive(Clone, Debug, clap::Args)]
 pub struct KubeconfigArgs {
-    /// Kubeconfig file, or several separated by `:`. [default: $KUBECONFIG, else the first of .trireme/kubeconfig,
-    /// /etc/trireme/kubeconfig and ~/.kube/config]
+    /// Kubeconfig file, or several separated by `:`. [default: $KUBECONFIG, else the first of
+    /// .trireme/kubeconfig, /etc/trireme/kubeconfig and ~/.kube/config]
     #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     pub kubeconfig: Option<OsString>,
     /// Kubeconfig context. [default: the current context]
@@ -54,7 +56,8 @@ impl KubeconfigArgs {
         Ok(api_kube::Options { routing: self.routing(current), ..direct })
     }
 
-    /// The context's proxy and server name. As in kubectl, `--server` drops the name and keeps the proxy.
+    /// The context's proxy and server name. As in kubectl, `--server` drops the name and keeps the
+    /// proxy.
     pub fn routing(&self, current: &KubeContext) -> Routing {
         let server_name =
             if self.servers.is_empty() { current.cluster.tls_server_name.clone() } else { None };
@@ -67,7 +70,8 @@ impl KubeconfigArgs {
 
     /// The addresses of `--server`, or else that of the context.
     pub fn endpoints(&self, current: &KubeContext) -> Result<Vec<String>> {
-        // Checked even with --server, so that a kubeconfig of a past state never changes the present.
+        // Checked even with --server, so that a kubeconfig of a past state never changes the
+        // present.
         let own = endpoint(&current.cluster.server).context("cannot use the kubeconfig")?;
         Ok(if self.servers.is_empty() { vec![own] } else { self.servers.clone() })
     }
@@ -105,7 +109,8 @@ impl KubeconfigArgs {
     }
 }
 
-/// A client of the masters' gRPC API, with the same certificate and routing. `deadline` limits each call.
+/// A client of the masters' gRPC API, with the same certificate and routing. `deadline` limits each
+/// call.
 pub fn grpc_client(access: api_kube::Options, deadline: Duration) -> Result<api_client::Client> {
     let tls = api_client::Tls {
         ca_pem: access.ca_pem,

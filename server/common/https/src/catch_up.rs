@@ -1,5 +1,5 @@
-//! Holds requests while a master that has started catches up. Its state may be empty or old then: it would let in revoked
-//! certificates, and list nothing to an informer.
+//! Holds requests while a master that has started catches up. Its state may be empty or old then:
+//! it would let in revoked certificates, and list nothing to an informer.
 
 use std::time::Duration;
 
@@ -46,7 +46,8 @@ impl CatchUpGate {
             && !NEVER_HELD.iter().any(is_below)
     }
 
-    /// Waits until the gate opens. Returns a refusal in the client's protocol when that takes too long.
+    /// Waits until the gate opens. Returns a refusal in the client's protocol when that takes too
+    /// long.
     pub(crate) async fn refusal(self, is_grpc: bool) -> Option<Response> {
         let mut status = self.0?;
         let opened =

@@ -1,7 +1,8 @@
 //! Authentication by client certificate on the API port.
 //!
-//! The handshake proves only that the client has the key of its certificate; who has signed that is checked afterwards. So a
-//! foreign or expired certificate gets 401, as from kube-apiserver, and a front proxy's authority cannot issue users.
+//! The handshake proves only that the client has the key of its certificate; who has signed that is
+//! checked afterwards. So a foreign or expired certificate gets 401, as from kube-apiserver, and a
+//! front proxy's authority cannot issue users.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +24,11 @@ pub enum CertifiedClient {
     User(Identity),
     /// The user in its subject, by a CA of `--client-ca-file`.
     ForeignUser(Identity),
-    /// A node whose certificate of the cluster's own CA has expired, or is not valid yet. It is anonymous, but may ask for a new one.
+    /// A node whose certificate of the cluster's own CA has expired, or is not valid yet. It is
+    /// anonymous, but may ask for a new one.
     ExpiredNode,
-    /// A node whose certificate is of a CA that the cluster has retired. It is anonymous too, and may ask for a new one.
+    /// A node whose certificate is of a CA that the cluster has retired. It is anonymous too, and
+    /// may ask for a new one.
     NodeOfRetiredCa,
     /// A proxy that names users in headers.
     FrontProxy,
@@ -36,7 +39,8 @@ pub trait ServerTls: Send + Sync + 'static {
     /// What handshakes are made with.
     fn config(self: Arc<Self>) -> Arc<ServerConfig>;
 
-    /// The client that has completed a handshake with these certificates; `None` when it stays anonymous.
+    /// The client that has completed a handshake with these certificates; `None` when it stays
+    /// anonymous.
     fn client(&self, chain: &[CertificateDer<'_>]) -> Option<CertifiedClient>;
 }
 
@@ -145,7 +149,8 @@ fn verifier(pem: &str) -> Result<Arc<dyn ClientCertVerifier>> {
     Ok(WebPkiClientVerifier::builder(Arc::new(tls::roots(pem)?)).build()?)
 }
 
-/// Names the authorities to clients and checks the handshake's signature, but takes any certificate.
+/// Names the authorities to clients and checks the handshake's signature, but takes any
+/// certificate.
 #[derive(Debug)]
 struct ProofOfPossession(Arc<dyn ClientCertVerifier>);
 

@@ -1,4 +1,5 @@
-//! The identity that a connection's certificate gives to each request, for as long as the certificate is good.
+//! The identity that a connection's certificate gives to each request, for as long as the
+//! certificate is good.
 
 use std::sync::Arc;
 
@@ -10,8 +11,8 @@ use tokio_rustls::server::TlsStream;
 
 use crate::client_authentication::{CertifiedClient, ServerTls};
 
-/// A request extension: the connection's own certificate, which the cluster's CA has issued. No token, proxy or impersonation
-/// gives one. It is there when it is revoked, too.
+/// A request extension: the connection's own certificate, which the cluster's CA has issued. No
+/// token, proxy or impersonation gives one. It is there when it is revoked, too.
 #[derive(Clone)]
 pub struct ClusterCertificate {
     /// The certificate.
@@ -20,7 +21,8 @@ pub struct ClusterCertificate {
     pub is_valid: bool,
 }
 
-/// A request extension: the connection's certificate is a node's, and has expired, or its CA is retired. It may be revoked.
+/// A request extension: the connection's certificate is a node's, and has expired, or its CA is
+/// retired. It may be revoked.
 #[derive(Clone)]
 pub struct ExpiredNodeCertificate {
     /// The certificate.
@@ -34,7 +36,8 @@ pub struct ExpiredNodeCertificate {
 pub struct ConnectionIdentity(Option<(CertifiedClient, Arc<Certificate>, Validity)>);
 
 impl ConnectionIdentity {
-    /// The client of a connection whose handshake is over, and the stream, which ends when its certificate is revoked or expires.
+    /// The client of a connection whose handshake is over, and the stream, which ends when its
+    /// certificate is revoked or expires.
     pub fn of(
         stream: TlsStream<TcpStream>,
         tls: &dyn ServerTls,

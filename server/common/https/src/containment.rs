@@ -1,4 +1,5 @@
-//! Panic boundaries of the HTTP servers: a panic fails its request, and the connection and the process go on.
+//! Panic boundaries of the HTTP servers: a panic fails its request, and the connection and the
+//! process go on.
 
 use api_rest::Status;
 use axum::body::Body;
@@ -10,7 +11,8 @@ use panic_boundary::{Part, contain, contain_future};
 
 use crate::write_batching::OpenStreams;
 
-/// Runs each stream of an HTTP/2 connection in a task with a boundary. A panic in a response's body resets that stream.
+/// Runs each stream of an HTTP/2 connection in a task with a boundary. A panic in a response's body
+/// resets that stream.
 #[derive(Clone)]
 pub struct StreamExecutor(pub(crate) OpenStreams);
 

@@ -1,7 +1,8 @@
 //! The body of a request, whose rest is discarded when the request is answered without it.
 //!
-//! Over HTTP/1.1 hyper closes a connection on which a body is left unread, without a word in the answer: the client's next request
-//! would fail. Over HTTP/2 it resets the stream, and curl loses an answer that arrives together with the reset.
+//! Over HTTP/1.1 hyper closes a connection on which a body is left unread, without a word in the
+//! answer: the client's next request would fail. Over HTTP/2 it resets the stream, and curl loses
+//! an answer that arrives together with the reset.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -11,7 +12,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-/// A longer or slower rest costs the client its connection or stream. The size is that of Go's server.
+/// A longer or slower rest costs the client its connection or stream. The size is that of Go's
+/// server.
 const REST_BYTES_MAX: usize = 256 << 10;
 const REST_LIMIT: Duration = Duration::from_secs(5);
 

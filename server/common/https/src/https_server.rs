@@ -1,4 +1,5 @@
-//! The HTTPS server of the API port: HTTP/1.1 and HTTP/2 on one listener, with the client's identity on every request.
+//! The HTTPS server of the API port: HTTP/1.1 and HTTP/2 on one listener, with the client's
+//! identity on every request.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -38,21 +39,24 @@ use crate::write_batching::OpenStreams;
 
 /// A client that does not finish its handshake within this is dropped.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
-/// How long requests in flight may go on once the server stops. The master ends watches at that time.
+/// How long requests in flight may go on once the server stops. The master ends watches at that
+/// time.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
 /// Requests and watches at once on a connection.
 const HTTP2_STREAMS_MAX: u32 = 1000;
-/// Headers of a request over HTTP/1.1: a group that is impersonated is one, and people are in hundreds.
+/// Headers of a request over HTTP/1.1: a group that is impersonated is one, and people are in
+/// hundreds.
 const HTTP1_HEADERS_MAX: usize = 1000;
-/// Requests that a client cancels before they are accepted. A program that cancels all its requests at once must not lose the
-/// connection, which others share.
+/// Requests that a client cancels before they are accepted. A program that cancels all its requests
+/// at once must not lose the connection, which others share.
 const HTTP2_CANCELLED_MAX: usize = 1000;
-/// An idle connection of HTTP/1.1 is closed after this. Go's clients close theirs after 90 s, and the client must be the first: when
-/// the server is, the client's next request may be lost.
+/// An idle connection of HTTP/1.1 is closed after this. Go's clients close theirs after 90 s, and
+/// the client must be the first: when the server is, the client's next request may be lost.
 const HTTP1_IDLE_LIMIT: Duration = Duration::from_secs(100);
 
-/// A master without a quorum closes an HTTP/2 connection this long after a refusal. Requests that the client has sent meanwhile get
-/// their answers, and its retry after `Retry-After: 1` opens a new connection.
+/// A master without a quorum closes an HTTP/2 connection this long after a refusal. Requests that
+/// the client has sent meanwhile get their answers, and its retry after `Retry-After: 1` opens a
+/// new connection.
 const REDIRECT_DELAY: Duration = Duration::from_millis(500);
 
 /// A request's method and path are cut to this length in the log. It fits the path of any object.
@@ -63,8 +67,8 @@ pub async fn bind(address: SocketAddr) -> Result<TcpListener> {
     TcpListener::bind(address).await.with_context(|| format!("listening on {address} (API)"))
 }
 
-/// Serves until `stop` turns true, then lets requests in flight finish. Each connection gets the certificate that is the
-/// latest when it comes.
+/// Serves until `stop` turns true, then lets requests in flight finish. Each connection gets the
+/// certificate that is the latest when it comes.
 pub fn serve(
     listener: TcpListener,
     tls: watch::Receiver<Arc<dyn ServerTls>>,
@@ -163,8 +167,9 @@ async fn connection(
     served.await.map_err(|error| anyhow!(error))
 }
 
-/// Lets only a few new connections begin each time the runtime has gone through its ready tasks. When thousands of nodes connect at
-/// once, they queue here, and not ahead of every step of other clients' requests. No permit is held while a client is awaited.
+/// Lets only a few new connections begin each time the runtime has gone through its ready tasks.
+/// When thousands of nodes connect at once, they queue here, and not ahead of every step of other
+/// clients' requests. No permit is held while a client is awaited.
 async fn pace_handshake() {
     /// With their first requests, this many connections are a few milliseconds of work.
     static TURNS: Semaphore = Semaphore::const_new(4);
@@ -242,7 +247,8 @@ impl Service {
     }
 }
 
-/// The span of a request, until the head of its response. It omits the query, which can contain secrets.
+/// The span of a request, until the head of its response. It omits the query, which can contain
+/// secrets.
 fn request_span(request: &http::Request<Incoming>) -> Span {
     let [method, path] = [request.method().as_str(), request.uri().path()]
         .map(|text| &text[..text.floor_char_boundary(LOGGED_BYTES_MAX)]);

@@ -1,7 +1,9 @@
-//! The HTTPS server of API and metrics ports: TLS, the identity of a connection, HTTP/1.1 and HTTP/2, and middleware.
+//! The HTTPS server of API and metrics ports: TLS, the identity of a connection, HTTP/1.1 and
+//! HTTP/2, and middleware.
 //!
-//! All of it runs for every connection or request. No public function is generic, and the server's future is boxed: hyper's and axum's
-//! generic code is compiled here, at this crate's level of optimisation, and in no caller.
+//! All of it runs for every connection or request. No public function is generic, and the server's
+//! future is boxed: hyper's and axum's generic code is compiled here, at this crate's level of
+//! optimisation, and in no caller.
 
 pub mod catch_up;
 pub mod client_authentication;

@@ -1,4 +1,5 @@
-//! The middleware of the API port. Each function puts one layer around the routes that a router has so far.
+//! The middleware of the API port. Each function puts one layer around the routes that a router has
+//! so far.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Answers that are ready together leave an HTTP/2 connection in one write.
 //!
-//! One log entry, or one read index, completes many requests. Each has a task, and wakes the connection's task, which tokio runs
-//! next: it would write each answer alone.
+//! One log entry, or one read index, completes many requests. Each has a task, and wakes the
+//! connection's task, which tokio runs next: it would write each answer alone.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ impl OpenStreams {
         OpenStream(self.0.clone())
     }
 
-    /// Runs a connection. While it has several streams, it lets the other tasks that are ready go first whenever it is woken.
+    /// Runs a connection. While it has several streams, it lets the other tasks that are ready go
+    /// first whenever it is woken.
     pub(crate) async fn batch_writes<C: Future>(self, connection: C) -> C::Output {
         let mut connection = pin!(connection);
         loop {

@@ -17,7 +17,8 @@ use trireme_pki::CertifiedKey;
 use crate::JoinError;
 use crate::token::fingerprint;
 
-/// A master that does not accept within this is passed over. The same for the TLS handshake: a paused master accepts.
+/// A master that does not accept within this is passed over. The same for the TLS handshake: a
+/// paused master accepts.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 /// Joining waits for a leader, and for a commit.
 const CALL_LIMIT: Duration = Duration::from_secs(30);
@@ -50,7 +51,8 @@ fn endpoint(master: &str) -> Result<Endpoint> {
         .timeout(CALL_LIMIT))
 }
 
-/// Gets the authority's certificate over an unverified connection, and checks it against the hash in the token.
+/// Gets the authority's certificate over an unverified connection, and checks it against the hash
+/// in the token.
 pub(super) async fn authority(
     master: &str,
     trusts: impl Fn(&str) -> bool,

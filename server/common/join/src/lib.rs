@@ -1,8 +1,9 @@
 //! Joining a cluster: `trireme server --join <master> --token <token>`.
 //!
-//! The token holds a secret, and the hash of the cluster's authority. The joining master gets the authority's certificate over a
-//! connection that it cannot trust yet, and goes on only when the hash is right. From then on TLS verifies the other master.
-//! Private keys stay where they are made: the joining master sends certificate requests, and a master with the authority's key signs
+//! The token holds a secret, and the hash of the cluster's authority. The joining master gets the
+//! authority's certificate over a connection that it cannot trust yet, and goes on only when the
+//! hash is right. From then on TLS verifies the other master. Private keys stay where they are
+//! made: the joining master sends certificate requests, and a master with the authority's key signs
 //! them.
 
 mod dial;
@@ -29,8 +30,8 @@ pub use token::Token;
 /// Between two rounds over the masters: an election takes no longer.
 const RETRY: Duration = Duration::from_millis(300);
 
-/// Holds the key of the peer port until it is certified. A token is good for one key, so a master that is started again after a
-/// lost answer must ask with the same.
+/// Holds the key of the peer port until it is certified. A token is good for one key, so a master
+/// that is started again after a lost answer must ask with the same.
 const JOINING_KEY: &str = "joining.key";
 
 /// What a master joins with.
@@ -63,7 +64,8 @@ pub struct Membership {
     pub id: u64,
 }
 
-/// Joins the cluster, and waits while it has no leader. Certificates and keys are in their folder when it returns.
+/// Joins the cluster, and waits while it has no leader. Certificates and keys are in their folder
+/// when it returns.
 ///
 /// # Errors
 /// When the cluster refuses.
@@ -91,7 +93,8 @@ pub fn run(options: &JoinOptions) -> BoxFuture<'_, Result<Membership>> {
 
 /// The keys that the master joins with.
 enum Keys {
-    /// With a master's certificate: the data folder was emptied, or an administrator issued the certificate.
+    /// With a master's certificate: the data folder was emptied, or an administrator issued the
+    /// certificate.
     Certified { ca_pem: String, peer: CertifiedKey },
     /// New keys, for which it requests certificates.
     Fresh { api: Box<KeyPair>, peer: Box<KeyPair> },
@@ -185,7 +188,8 @@ async fn attempt(
     Ok(client.join(request).await?.into_inner())
 }
 
-/// The request proves that this master has the key. The signer chooses the names in the certificate.
+/// The request proves that this master has the key. The signer chooses the names in the
+/// certificate.
 fn certificate_request(key: &KeyPair) -> Result<String> {
     Ok(CertificateParams::default().serialize_request(key)?.pem()?)
 }

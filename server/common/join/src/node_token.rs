@@ -14,7 +14,8 @@ use crate::token::fingerprint;
 /// The lengths of id, secret and hash. Kubernetes fixes the first two.
 const LENGTHS: [usize; 3] = [6, 16, 64];
 
-/// `<id>.<secret>.<hash of the authority>`: a bootstrap token of Kubernetes, and the hash by which a node knows the cluster.
+/// `<id>.<secret>.<hash of the authority>`: a bootstrap token of Kubernetes, and the hash by which
+/// a node knows the cluster.
 #[derive(Clone)]
 pub struct NodeToken {
     id: String,

@@ -16,7 +16,8 @@ const HALF: usize = 16;
 
 /// A join token: `<id>.<secret>.<hash of the authority>`, all hexadecimal.
 ///
-/// The cluster stores a hash of the secret under the id. By the hash of the authority the joining master knows the cluster.
+/// The cluster stores a hash of the secret under the id. By the hash of the authority the joining
+/// master knows the cluster.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     /// Names the token; not secret.
@@ -40,8 +41,8 @@ impl Token {
         hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
     }
 
-    /// The hash that the cluster stores once a machine has used the token: the first half of [`Token::hash`], and half a hash of
-    /// the secret and these facts of the machine.
+    /// The hash that the cluster stores once a machine has used the token: the first half of
+    /// [`Token::hash`], and half a hash of the secret and these facts of the machine.
     pub fn claimed_hash(&self, machine: &[&[u8]]) -> [u8; 32] {
         let mut claim = ring::digest::Context::new(&SHA256);
         for part in [self.secret.as_bytes()].iter().chain(machine) {

@@ -1,4 +1,5 @@
-//! Prometheus metrics that masters, nodes and front doors share: those of the process, the route, and a port for it.
+//! Prometheus metrics that masters, nodes and front doors share: those of the process, the route,
+//! and a port for it.
 
 pub mod port;
 pub mod process;

@@ -1,4 +1,5 @@
-//! The metrics port of front doors and nodes, which serve no API: mutual TLS, off unless `--metrics-listen` is given.
+//! The metrics port of front doors and nodes, which serve no API: mutual TLS, off unless
+//! `--metrics-listen` is given.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

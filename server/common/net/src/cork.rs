@@ -1,7 +1,8 @@
-//! Gathers what an HTTP/2 connection writes in one turn, as `TCP_CORK` would, but before TLS and the system call.
+//! Gathers what an HTTP/2 connection writes in one turn, as `TCP_CORK` would, but before TLS and
+//! the system call.
 //!
-//! h2 writes and flushes after each DATA frame of 256 bytes or more. So every answer would have a record, a system call and a
-//! packet of its own, and a gRPC answer a second one for its trailers.
+//! h2 writes and flushes after each DATA frame of 256 bytes or more. So every answer would have a
+//! record, a system call and a packet of its own, and a gRPC answer a second one for its trailers.
 
 use std::future::poll_fn;
 use std::io::{self, IoSlice};

@@ -1,14 +1,16 @@
-//! Graceful shutdown of HTTP ports: every request that reaches this process is answered, and every connection ends as its protocol
-//! has it.
+//! Graceful shutdown of HTTP ports: every request that reaches this process is answered, and every
+//! connection ends as its protocol has it.
 //!
-//! hyper-util's `GracefulShutdown` drops a connection on which it has read nothing yet, though the client may have sent its
-//! request: one whose TLS handshake ends while the process stops, or whose first bytes are late. And hyper closes a connection of
-//! HTTP/1.1 between two requests, while the next may be on its way. So:
+//! hyper-util's `GracefulShutdown` drops a connection on which it has read nothing yet, though the
+//! client may have sent its request: one whose TLS handshake ends while the process stops, or whose
+//! first bytes are late. And hyper closes a connection of HTTP/1.1 between two requests, while the
+//! next may be on its way. So:
 //! - the first bytes of a connection are read here, and hyper gets it with them;
-//! - a client of HTTP/2 gets a GOAWAY at once: it opens no more streams, and those that it has opened are answered. On a new
-//!   connection the GOAWAY waits for [`IDLE_LIMIT`]: a client that gets it first does not send its first request;
-//! - a client of HTTP/1.1 learns it from its next answer (`Connection: close`); only one that asks nothing for [`IDLE_LIMIT`] finds
-//!   its connection closed;
+//! - a client of HTTP/2 gets a GOAWAY at once: it opens no more streams, and those that it has
+//!   opened are answered. On a new connection the GOAWAY waits for [`IDLE_LIMIT`]: a client that
+//!   gets it first does not send its first request;
+//! - a client of HTTP/1.1 learns it from its next answer (`Connection: close`); only one that asks
+//!   nothing for [`IDLE_LIMIT`] finds its connection closed;
 //! - connections that the kernel has accepted are served, too.
 
 use std::convert::Infallible;
@@ -27,10 +29,11 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use trireme_process::shutdown;
 
-/// How long a connection without a request stays open once the process is to stop. Clients at work send their next request within
-/// this, and no stop takes much longer by it.
+/// How long a connection without a request stays open once the process is to stop. Clients at work
+/// send their next request within this, and no stop takes much longer by it.
 const IDLE_LIMIT: Duration = Duration::from_secs(1);
-/// Between two attempts to accept: the process is out of file descriptors, most likely, and connections that end make room.
+/// Between two attempts to accept: the process is out of file descriptors, most likely, and
+/// connections that end make room.
 const ACCEPT_RETRY: Duration = Duration::from_millis(50);
 /// Connections that the kernel accepts ahead: tokio listens with this backlog.
 const BACKLOG: usize = 1024;
@@ -47,7 +50,8 @@ pub enum Protocol {
 /// Connections of a port that accepts no more.
 pub struct OpenConnections(mpsc::Receiver<Infallible>);
 
-/// Accepts connections until `stop` turns true, and then those that the kernel has accepted by then. Each is served by a task.
+/// Accepts connections until `stop` turns true, and then those that the kernel has accepted by
+/// then. Each is served by a task.
 pub async fn accept<F>(
     listener: TcpListener,
     mut stop: watch::Receiver<bool>,
@@ -102,8 +106,8 @@ impl OpenConnections {
     }
 }
 
-/// Reads a client's first bytes, and what it speaks. `None`: it has sent none within `limit`, or none while the process stops, and the
-/// connection is closed.
+/// Reads a client's first bytes, and what it speaks. `None`: it has sent none within `limit`, or
+/// none while the process stops, and the connection is closed.
 ///
 /// # Errors
 /// When the connection breaks.
@@ -123,7 +127,8 @@ pub async fn first_bytes<S: AsyncRead + AsyncWrite + Unpin>(
     Ok(first)
 }
 
-/// Reads until the bytes are HTTP/2's preface, or cannot become it. `None` when the client has left.
+/// Reads until the bytes are HTTP/2's preface, or cannot become it. `None` when the client has
+/// left.
 async fn read_first<S: AsyncRead + Unpin>(
     stream: &mut S,
 ) -> io::Result<Option<(Protocol, Vec<u8>)>> {
@@ -178,7 +183,8 @@ pub async fn serve_until<C: GracefulConnection>(
         }
     };
     tokio::select! {
-        // The connection first: hyper-util drops one that is to end before it has read the bytes that are there.
+        // The connection first: hyper-util drops one that is to end before it has read the bytes
+        // that are there.
         biased;
         ended = &mut connection => return ended,
         () = closing => {}
@@ -188,7 +194,8 @@ pub async fn serve_until<C: GracefulConnection>(
     connection.await
 }
 
-/// Marks the last answer on a connection of HTTP/1.1. For HTTP/2 it does nothing: there GOAWAY tells the client.
+/// Marks the last answer on a connection of HTTP/1.1. For HTTP/2 it does nothing: there GOAWAY
+/// tells the client.
 #[derive(Clone)]
 pub struct LastAnswer(Option<watch::Receiver<bool>>);
 

@@ -30,7 +30,8 @@ pub fn etcd_healthy(address: &str, limit: Duration) -> BoxFuture<'_, Result<bool
     })
 }
 
-/// Asks one master again and again. It keeps its connection: a handshake costs the master more than many answers.
+/// Asks one master again and again. It keeps its connection: a handshake costs the master more than
+/// many answers.
 #[derive(Debug)]
 pub struct Probe {
     route: Route,

@@ -1,6 +1,7 @@
 //! The cluster's certificate authority, and the certificates that it issues.
 //!
-//! Kubernetes reads identities from client certificates: the common name is the user, the organizations are its groups.
+//! Kubernetes reads identities from client certificates: the common name is the user, the
+//! organizations are its groups.
 
 use std::fs;
 use std::net::IpAddr;
@@ -24,8 +25,8 @@ pub const VALIDITY: Duration = Duration::from_hours(365 * 24);
 /// How long the authority is valid: ten years, as kubeadm's.
 const CA_VALIDITY: Duration = Duration::from_hours(3650 * 24);
 
-/// A CA is valid from 1 November 2026, so that one from a clock that was ahead still works when the clock is corrected. No release
-/// is older, so an earlier time shows a wrong clock.
+/// A CA is valid from 1 November 2026, so that one from a clock that was ahead still works when the
+/// clock is corrected. No release is older, so an earlier time shows a wrong clock.
 const CA_NOT_BEFORE: Duration = Duration::from_secs(1_793_491_200);
 
 /// Certificates are valid from so long before they are issued: clocks of machines differ.
@@ -57,7 +58,8 @@ impl Subject {
         }
     }
 
-    /// The API of one master, under every name that clients may know it by, the front door's included.
+    /// The API of one master, under every name that clients may know it by, the front door's
+    /// included.
     pub fn api_server(extra_names: &[String]) -> Self {
         let mut names: Vec<String> = [
             "localhost",
@@ -238,7 +240,8 @@ impl CertificateAuthority {
         })
     }
 
-    /// Signs a certificate request (PKCS#10, PEM) for `subject`, whatever subject the request names. Returns the certificate, PEM.
+    /// Signs a certificate request (PKCS#10, PEM) for `subject`, whatever subject the request
+    /// names. Returns the certificate, PEM.
     pub fn sign(&self, request_pem: &str, subject: &Subject, validity: Duration) -> Result<String> {
         let mut request = CertificateSigningRequestParams::from_pem(request_pem)
             .context("reading the certificate request")?;
@@ -246,20 +249,23 @@ impl CertificateAuthority {
         Ok(request.signed_by(&self.issuer)?.pem() + &self.chain_for(subject))
     }
 
-    /// A server shows the cross certificates, so that clients that trust only an earlier CA accept it.
+    /// A server shows the cross certificates, so that clients that trust only an earlier CA accept
+    /// it.
     fn chain_for(&self, subject: &Subject) -> String {
         let cross =
             entries(&self.key_pem).into_iter().filter(|entry| entry.issuer != entry.subject);
         cross.filter(|_| subject.server && !subject.client).map(|entry| entry.pem).collect()
     }
 
-    /// Whether the CA is valid at a time. If not, the clock is wrong, as after a boot in 1970, or no new certificate would be valid.
+    /// Whether the CA is valid at a time. If not, the clock is wrong, as after a boot in 1970, or
+    /// no new certificate would be valid.
     pub fn is_valid_at(&self, now_s: i64) -> bool {
         CertificateInfo::read("", &self.own.pem)
             .is_ok_and(|ca| (ca.not_before..ca.not_after).contains(&now_s))
     }
 
-    /// Whether a certificate is not valid yet although the CA is: a clock was ahead when it was issued.
+    /// Whether a certificate is not valid yet although the CA is: a clock was ahead when it was
+    /// issued.
     pub fn is_postdated(&self, pair: &CertifiedKey, now_s: i64) -> Result<bool> {
         Ok(now_s < CertificateInfo::read("", &pair.cert_pem)?.not_before && self.is_valid_at(now_s))
     }
@@ -269,8 +275,8 @@ impl CertificateAuthority {
         &self.key_pem
     }
 
-    /// Reads a certificate and its key, or issues and writes them. After two thirds of its time a certificate is issued anew:
-    /// processes that use it reload it.
+    /// Reads a certificate and its key, or issues and writes them. After two thirds of its time a
+    /// certificate is issued anew: processes that use it reload it.
     pub fn read_or_issue(&self, stem: &Path, subject: &Subject) -> Result<CertifiedKey> {
         self.read_or_renew(stem, subject, &RenewalPolicy::default())
     }

@@ -112,7 +112,8 @@ pub struct ActiveCertificates {
 }
 
 impl ActiveCertificates {
-    /// Adds a certificate, or replaces the one of the same name. One that cannot be read is not shown.
+    /// Adds a certificate, or replaces the one of the same name. One that cannot be read is not
+    /// shown.
     pub fn put(&self, name: &str, pem: &str) {
         let Ok(certificate) = CertificateInfo::read(name, pem) else { return };
         let mut all = self.all.write();

@@ -22,7 +22,8 @@ pub struct CertifiedKey {
 
 /// The files of a certificate and its key: `<stem>.crt` and `<stem>.key`.
 ///
-/// Earlier releases dropped the last dotted part of the name. Such files stay in use if they hold the certificate of that name.
+/// Earlier releases dropped the last dotted part of the name. Such files stay in use if they hold
+/// the certificate of that name.
 pub fn key_files(stem: &Path) -> [PathBuf; 2] {
     let full = ["crt", "key"].map(|ending| stem.with_added_extension(ending));
     let short = ["crt", "key"].map(|ending| stem.with_extension(ending));
@@ -52,13 +53,14 @@ impl CertifiedKey {
             fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
         }
         let [cert, key] = key_files(stem);
-        // Each file is whole; a process that reads between the two writes finds that they do not fit, and reads again.
+        // Each file is whole; a process that reads between the two writes finds that they do not
+        // fit, and reads again.
         write_private(&key, self.key_pem.as_bytes())?;
         write_public(&cert, self.cert_pem.as_bytes())
     }
 
-    /// As [`Self::write`], for a pair that cannot be issued again without the old one: after a crash [`Self::recover`] leaves one
-    /// of the two.
+    /// As [`Self::write`], for a pair that cannot be issued again without the old one: after a
+    /// crash [`Self::recover`] leaves one of the two.
     pub fn replace(&self, stem: &Path) -> Result<()> {
         let [cert, key] = key_files(stem);
         self.write_key_last(&cert, &key)

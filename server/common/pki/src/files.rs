@@ -1,7 +1,7 @@
 //! Reading and writing of certificates and keys.
 //!
-//! Root's commands work in a master's `--tls-dir`, whose owner can put links there. No link makes root overwrite another file, or
-//! read one on that user's behalf.
+//! Root's commands work in a master's `--tls-dir`, whose owner can put links there. No link makes
+//! root overwrite another file, or read one on that user's behalf.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -12,7 +12,8 @@ use anyhow::{Context, Result};
 use rustix::fs::OFlags;
 use rustix::process::geteuid;
 
-/// Reads a text file in any encoding of `api_text`. Root follows only its own links, and those whose owner also owns the target.
+/// Reads a text file in any encoding of `api_text`. Root follows only its own links, and those
+/// whose owner also owns the target.
 pub fn read_file(path: &Path) -> Result<String> {
     let read = || {
         let mut bytes = Vec::new();
@@ -49,7 +50,8 @@ pub fn write_public(path: &Path, bytes: &[u8]) -> Result<()> {
     write_whole(path, bytes, 0o644)
 }
 
-/// Saves a key's file under another name, unless it is missing or has the content that is about to replace it.
+/// Saves a key's file under another name, unless it is missing or has the content that is about to
+/// replace it.
 pub fn keep_copy(path: &Path, replacement: &str) -> Result<()> {
     if !path.exists() {
         return Ok(());

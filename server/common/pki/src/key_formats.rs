@@ -1,4 +1,5 @@
-//! Private keys of authorities in every form that OpenSSL, cfssl and kubeadm write: PKCS#8, PKCS#1 and SEC1.
+//! Private keys of authorities in every form that OpenSSL, cfssl and kubeadm write: PKCS#8, PKCS#1
+//! and SEC1.
 
 use anyhow::{Context, Result};
 use rcgen::KeyPair;
@@ -10,7 +11,8 @@ const SEQUENCE: u8 = 0x30;
 const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;
 
-/// Reads a key. rcgen knows PKCS#8 alone, which is one of the other forms behind the name of its algorithm.
+/// Reads a key. rcgen knows PKCS#8 alone, which is one of the other forms behind the name of its
+/// algorithm.
 pub fn key_pair(pem: &str) -> Result<KeyPair> {
     let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).context("reading a PEM private key")?;
     let algorithms = match key {

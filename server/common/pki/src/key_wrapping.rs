@@ -1,6 +1,8 @@
-//! Key wrapping: a master keeps its `secrets.key` encrypted under the current key of its KMS plugin.
+//! Key wrapping: a master keeps its `secrets.key` encrypted under the current key of its KMS
+//! plugin.
 //!
-//! It needs the plugin to start. Afterwards the keys are in memory, and a plugin that fails is only reported.
+//! It needs the plugin to start. Afterwards the keys are in memory, and a plugin that fails is only
+//! reported.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,7 +23,8 @@ const RETRY_EVERY: Duration = Duration::from_secs(1);
 #[derive(Clone)]
 pub struct KeyWrapping {
     path: PathBuf,
-    /// Without one the file stays wrapped or plain, as it is: a forgotten flag must not expose the keys.
+    /// Without one the file stays wrapped or plain, as it is: a forgotten flag must not expose the
+    /// keys.
     config: Option<EncryptionConfig>,
 }
 

@@ -1,7 +1,9 @@
-//! The keyring: the keys that encrypt Secrets, and other configured resources, in log, state, snapshots and backups (AES-256-GCM).
+//! The keyring: the keys that encrypt Secrets, and other configured resources, in log, state,
+//! snapshots and backups (AES-256-GCM).
 //!
-//! Every master holds the same keyring in its TLS folder, readable by its owner only; a joiner gets it with its
-//! certificates. Backups carry ciphertext and the key ids; the keys only when asked for, wrapped by a passphrase.
+//! Every master holds the same keyring in its TLS folder, readable by its owner only; a joiner gets
+//! it with its certificates. Backups carry ciphertext and the key ids; the keys only when asked
+//! for, wrapped by a passphrase.
 
 use std::fs;
 use std::num::NonZeroU32;
@@ -96,7 +98,8 @@ struct Key {
     bytes: [u8; KEY_BYTES],
     cipher: LessSafeKey,
     digest_key: hmac::Key,
-    /// It signs and verifies no tokens. It still opens the history, snapshots and backups of its time.
+    /// It signs and verifies no tokens. It still opens the history, snapshots and backups of its
+    /// time.
     is_retired: bool,
 }
 
@@ -205,7 +208,8 @@ impl Keyring {
         self.keys.len()
     }
 
-    /// Reads a keyring: a line a key, `<id> <base64>`. If a KMS plugin protects the file, this blocks on a call to it.
+    /// Reads a keyring: a line a key, `<id> <base64>`. If a KMS plugin protects the file, this
+    /// blocks on a call to it.
     pub fn open(path: &Path) -> Result<Self> {
         Self::parse(&crate::read_file(path)?, &path.display().to_string())
     }
@@ -286,8 +290,9 @@ impl Keyring {
         STANDARD.encode(&digest(&SHA256, self.text().as_bytes()).as_ref()[..12])
     }
 
-    /// Derives a key for another purpose from each key that is not retired, the active one first. Every master that has the
-    /// keyring derives the same; a derived key tells nothing of the keyring's.
+    /// Derives a key for another purpose from each key that is not retired, the active one first.
+    /// Every master that has the keyring derives the same; a derived key tells nothing of the
+    /// keyring's.
     pub fn derived(&self, purpose: &str) -> Result<Vec<[u8; KEY_BYTES]>> {
         let salt = Salt::new(HKDF_SHA256, DERIVATION_SALT);
         let derive = |key: &Key| {
@@ -325,7 +330,8 @@ impl Keyring {
         self.keys.iter().map(Key::line).collect()
     }
 
-    /// Encrypts the keyring under a passphrase, for a backup. Takes a third of a second, so that guessing is slow.
+    /// Encrypts the keyring under a passphrase, for a backup. Takes a third of a second, so that
+    /// guessing is slow.
     pub fn wrap(&self, passphrase: &[u8]) -> Result<WrappedKeys> {
         let (mut salt, mut nonce) = ([0; 16], [0; 12]);
         self.random
@@ -366,7 +372,8 @@ impl Keyring {
     }
 }
 
-/// Keeps a master that wraps the file from overwriting a step of `trireme keys`. `None` where the file system has no such locks.
+/// Keeps a master that wraps the file from overwriting a step of `trireme keys`. `None` where the
+/// file system has no such locks.
 pub(crate) fn lock_directory(path: &Path) -> Option<fs::File> {
     let directory = fs::File::open(path.with_file_name(".")).ok()?;
     directory.lock().ok()?;

@@ -6,7 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::CertifiedKey;
 
-/// The administrator's kubeconfig on a master of `trireme install`. Commands use it when no other is named.
+/// The administrator's kubeconfig on a master of `trireme install`. Commands use it when no other
+/// is named.
 pub const INSTALLED: &str = "/etc/trireme/kubeconfig";
 
 /// A kubeconfig with another certificate. All else stays, for kubectl may have edited it.
@@ -36,8 +37,9 @@ pub fn of_user(user: &str, server: &str, ca_pem: &str, pair: &CertifiedKey) -> S
     text(user, &cluster, &json!({"client-certificate-data": cert, "client-key-data": key}))
 }
 
-/// The administrator's kubeconfig that names the files in a master's `--tls-dir`. It stays as it is when they are renewed, so the
-/// master need not be able to write it: a kubeconfig can make its reader run a program.
+/// The administrator's kubeconfig that names the files in a master's `--tls-dir`. It stays as it is
+/// when they are renewed, so the master need not be able to write it: a kubeconfig can make its
+/// reader run a program.
 pub fn with_files(server: &str, tls_dir: &str) -> String {
     let cluster = json!({"server": server, "certificate-authority": format!("{tls_dir}/ca.crt")});
     let (cert, key) = (format!("{tls_dir}/admin.crt"), format!("{tls_dir}/admin.key"));

@@ -1,4 +1,5 @@
-//! The keys that a cluster shares with a stock control plane when it moves in or out, in the files and forms of kubeadm.
+//! The keys that a cluster shares with a stock control plane when it moves in or out, in the files
+//! and forms of kubeadm.
 
 use std::path::Path;
 
@@ -25,7 +26,8 @@ const BEFORE_SCALAR: &[u8] =
     \x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x04\x6d\x30\x6b\x02\x01\x01\x04\x20";
 const BEFORE_POINT: &[u8] = b"\xa1\x44\x03\x42\x00";
 
-/// The optional files of a master's `--tls-dir`. Each takes the place of a key that is otherwise derived from the keyring.
+/// The optional files of a master's `--tls-dir`. Each takes the place of a key that is otherwise
+/// derived from the keyring.
 #[derive(Default)]
 pub struct InheritedKeys {
     /// [`TOKEN_KEY`]
@@ -59,12 +61,14 @@ pub fn derived_token_keys(keyring: &Keyring) -> Result<Vec<KeyPair>> {
     keyring.derived("service account tokens, ES256")?.into_iter().map(p256_key_pair).collect()
 }
 
-/// The `kid` that Kubernetes gives a key. kube-apiserver refuses a token that names its key in another way.
+/// The `kid` that Kubernetes gives a key. kube-apiserver refuses a token that names its key in
+/// another way.
 pub fn key_id(key: &KeyPair) -> String {
     URL_SAFE_NO_PAD.encode(digest(&SHA256, &key.subject_public_key_info()))
 }
 
-/// The key pair of a seed. One in four billion seeds is no key: its hash is taken then, by every master alike.
+/// The key pair of a seed. One in four billion seeds is no key: its hash is taken then, by every
+/// master alike.
 ///
 /// ring signs, but computes public keys only for private keys that it has drawn itself.
 fn p256_key_pair(mut seed: [u8; 32]) -> Result<KeyPair> {

@@ -1,4 +1,5 @@
-//! Paths and messages of a master's certificate routes, shared with the nodes and commands that call them.
+//! Paths and messages of a master's certificate routes, shared with the nodes and commands that
+//! call them.
 
 use anyhow::Context;
 use api_json::Value;
@@ -11,7 +12,8 @@ use crate::certificates::{self, entries};
 
 /// GET returns a [`CaStatus`] to any client. POST takes [`CaFiles`](crate::rotation::CaFiles).
 pub const CA_PATH: &str = "/trireme/ca";
-/// POST renews an expired node certificate. It takes a certificate request and returns a certificate, each PEM in a JSON string.
+/// POST renews an expired node certificate. It takes a certificate request and returns a
+/// certificate, each PEM in a JSON string.
 pub const NODE_RENEWAL_PATH: &str = "/trireme/node-certificate";
 /// POST takes a [`RevocationCheck`].
 pub const REVOCATION_CHECK_PATH: &str = "/trireme/revocation-check";

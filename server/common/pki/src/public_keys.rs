@@ -1,4 +1,5 @@
-//! Public keys that verify tokens which another program has signed: the files of `--service-account-key-file`.
+//! Public keys that verify tokens which another program has signed: the files of
+//! `--service-account-key-file`.
 
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
@@ -9,12 +10,14 @@ use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
 
 use crate::key_formats;
 
-/// Keys as ring reads them: PKCS#1 for RSA, an uncompressed point for ECDSA. Neither form can be taken for the other.
+/// Keys as ring reads them: PKCS#1 for RSA, an uncompressed point for ECDSA. Neither form can be
+/// taken for the other.
 #[derive(Clone, Debug, Default)]
 pub struct PublicKeys(Vec<Vec<u8>>);
 
 impl PublicKeys {
-    /// Adds the keys of a PEM file: public keys, certificates or private keys. Other blocks are skipped.
+    /// Adds the keys of a PEM file: public keys, certificates or private keys. Other blocks are
+    /// skipped.
     ///
     /// # Errors
     /// When a block is malformed, or none is a key.

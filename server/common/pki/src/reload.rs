@@ -1,7 +1,7 @@
 //! Certificate reload: processes use certificates that are replaced on disk, without a restart.
 //!
-//! `trireme certs issue` and `./x up` write new ones in time. New connections get the new certificate, old ones go on: no client is
-//! disconnected.
+//! `trireme certs issue` and `./x up` write new ones in time. New connections get the new
+//! certificate, old ones go on: no client is disconnected.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt;
@@ -12,7 +12,8 @@ use anyhow::Result;
 
 pub use crate::certified_key::key_files;
 
-/// How often files are checked: a person who waits sees it work, and a few calls of `stat` cost nothing.
+/// How often files are checked: a person who waits sees it work, and a few calls of `stat` cost
+/// nothing.
 const EVERY: Duration = Duration::from_secs(2);
 
 /// Tells one version of a file from another.
@@ -34,8 +35,8 @@ fn versions(files: &[PathBuf]) -> Vec<Option<FileVersion>> {
     files.iter().map(|path| std::fs::metadata(path).ok().map(FileVersion::from)).collect()
 }
 
-/// Calls `reload` whenever a file has changed, for ever. It fails while only one of two files is new: then the old certificate stays
-/// in use, and it is called again at the next check.
+/// Calls `reload` whenever a file has changed, for ever. It fails while only one of two files is
+/// new: then the old certificate stays in use, and it is called again at the next check.
 pub async fn watch_files(
     files: Vec<PathBuf>,
     mut reload: impl FnMut() -> Result<()> + Send + 'static,

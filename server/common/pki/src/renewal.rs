@@ -1,9 +1,10 @@
-//! Certificate renewal: a master that holds `ca.key` renews the certificates in its `--tls-dir`, also those that have expired or
-//! are not valid yet.
+//! Certificate renewal: a master that holds `ca.key` renews the certificates in its `--tls-dir`,
+//! also those that have expired or are not valid yet.
 //!
-//! The ports keep their keys as long as the CA stays. After a rotation they get new ones, for the old may have been copied with the
-//! CA's. The administrator always does: a certificate that was revoked must not come back with the same key. The key is written
-//! first, so after a crash the certificate is still due.
+//! The ports keep their keys as long as the CA stays. After a rotation they get new ones, for the
+//! old may have been copied with the CA's. The administrator always does: a certificate that was
+//! revoked must not come back with the same key. The key is written first, so after a crash the
+//! certificate is still due.
 
 use std::fs;
 use std::net::IpAddr;
@@ -21,7 +22,8 @@ use crate::{CertificateAuthority, CertifiedKey, Subject, kubeconfig, write_priva
 
 /// Between two checks. A third of a certificate's life is left when it is due.
 const PERIOD: Duration = Duration::from_mins(10);
-/// Between two looks at the wall clock. Its correction can make all certificates invalid, and nobody is served until the next check.
+/// Between two looks at the wall clock. Its correction can make all certificates invalid, and
+/// nobody is served until the next check.
 const CLOCK_PERIOD: Duration = Duration::from_secs(10);
 
 /// Held while a task writes into the directory.
@@ -40,7 +42,8 @@ pub async fn keep_renewed(tls_dir: PathBuf) {
     }
 }
 
-/// Renews what is due. A failure is logged: the directory may be read-only, and the certificates good for months.
+/// Renews what is due. A failure is logged: the directory may be read-only, and the certificates
+/// good for months.
 pub fn renew_due(tls_dir: &Path) {
     let _writing = WRITING.lock();
     if let Err(error) = renew_at(tls_dir, trireme_process::clock::now_us() / 1_000_000) {
@@ -85,7 +88,8 @@ pub(crate) fn renew_at(tls_dir: &Path, now_s: i64) -> Result<()> {
     Ok(())
 }
 
-/// The subject and the validity of a certificate that is due. `None` too when this CA cannot issue an equal one.
+/// The subject and the validity of a certificate that is due. `None` too when this CA cannot issue
+/// an equal one.
 fn due(cert_pem: &str, issuer: &str, now_s: i64) -> Result<Option<(Subject, Duration)>> {
     let (_, pem) = parse_x509_pem(cert_pem.as_bytes()).context("no PEM certificate")?;
     let certificate = pem.parse_x509()?;
@@ -126,7 +130,8 @@ pub fn names_and_issuer(cert_pem: &str) -> Result<(Vec<String>, String)> {
     Ok((names.filter_map(text).collect(), certificate.issuer().to_string()))
 }
 
-/// Adds the names that a list lacks, in the form in which [`names_and_issuer`] returns them. Returns whether there were any.
+/// Adds the names that a list lacks, in the form in which [`names_and_issuer`] returns them.
+/// Returns whether there were any.
 pub fn add_names(names: &mut Vec<String>, wanted: &[String]) -> bool {
     let count = names.len();
     for name in wanted {

@@ -1,8 +1,9 @@
-//! Rotation of the cluster's CA, in three stages: a new CA is trusted, it signs, and the old one is no longer trusted.
+//! Rotation of the cluster's CA, in three stages: a new CA is trusted, it signs, and the old one is
+//! no longer trusted.
 //!
-//! All state is in two files, which a master that joins gets too. `ca.crt` has the CAs that are trusted. `ca.key` has the key that
-//! signs; then the key that will sign next, if any; then, for each earlier CA, its certificate and the cross certificate that it
-//! has signed for its successor.
+//! All state is in two files, which a master that joins gets too. `ca.crt` has the CAs that are
+//! trusted. `ca.key` has the key that signs; then the key that will sign next, if any; then, for
+//! each earlier CA, its certificate and the cross certificate that it has signed for its successor.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +19,8 @@ use crate::authority::ca_certificate;
 use crate::certificates::{self, BundleEntry, blocks, entries};
 use crate::{CertificateAuthority, key_formats, kubeconfig, renewal, write_private, write_public};
 
-/// Earlier CAs that are remembered. Each adds a certificate to every handshake, and verifiers limit the length of a chain.
+/// Earlier CAs that are remembered. Each adds a certificate to every handshake, and verifiers limit
+/// the length of a chain.
 const PREDECESSORS_MAX: usize = 3;
 
 /// The CA with which a master runs.
@@ -46,7 +48,8 @@ impl CertificateAuthority {
     /// The CAs that have signed before this one, the latest first.
     pub fn predecessors(&self) -> Vec<BundleEntry> {
         let mut found = entries(self.key_pem());
-        // An administrator's `ca.key` may have the CA's own certificate, and those above it. Only a root CA is rotated.
+        // An administrator's `ca.key` may have the CA's own certificate, and those above it. Only a
+        // root CA is rotated.
         let is_root = |ca: &BundleEntry| ca.issuer == ca.subject;
         found.retain(|entry| {
             is_root(&self.own) && is_root(entry) && entry.public_key != self.own.public_key
@@ -75,7 +78,8 @@ impl CertificateAuthority {
             self.own.issuer == self.own.subject,
             "the cluster's CA is an intermediate one, which is not rotated"
         );
-        // A verifier finds an issuer by its name, which must therefore differ from that of every earlier CA.
+        // A verifier finds an issuer by its name, which must therefore differ from that of every
+        // earlier CA.
         let (key, name) = (KeyPair::generate()?, format!("trireme-ca@{}", now_us()));
         let certificates = format!(
             "{}\n{}",
@@ -128,8 +132,9 @@ impl CertificateAuthority {
 }
 
 impl CaFiles {
-    /// Writes them into a master's `--tls-dir`, and issues its certificates again where their CA no longer signs. It refuses files
-    /// that skip a stage. After a crash between two writes the master starts and is trusted, and the call can be repeated.
+    /// Writes them into a master's `--tls-dir`, and issues its certificates again where their CA no
+    /// longer signs. It refuses files that skip a stage. After a crash between two writes the
+    /// master starts and is trusted, and the call can be repeated.
     pub fn install(self, tls_dir: &Path) -> Result<()> {
         let _writing = renewal::WRITING.lock();
         let (cert, key) = (tls_dir.join("ca.crt"), tls_dir.join("ca.key"));

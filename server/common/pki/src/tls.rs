@@ -37,7 +37,8 @@ pub fn roots(ca_pem: &str) -> Result<RootCertStore> {
     Ok(roots)
 }
 
-/// A port where a client certificate is checked when the client has one; without, the client is anonymous.
+/// A port where a client certificate is checked when the client has one; without, the client is
+/// anonymous.
 pub fn api_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
     server(
         WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).allow_unauthenticated().build()?,
@@ -45,8 +46,8 @@ pub fn api_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>
     )
 }
 
-/// A port where every client needs a certificate of the cluster's authority. gRPC clients speak HTTP/2; HTTP/1.1 is for `/health`
-/// and `/metrics`.
+/// A port where every client needs a certificate of the cluster's authority. gRPC clients speak
+/// HTTP/2; HTTP/1.1 is for `/health` and `/metrics`.
 pub fn mutual_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
     server(WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).build()?, pair)
 }

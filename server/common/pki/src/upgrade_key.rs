@@ -1,4 +1,5 @@
-//! The upgrade key: its signature admits a binary to a machine. ECDSA on P-256, in the PEM forms that OpenSSL writes.
+//! The upgrade key: its signature admits a binary to a machine. ECDSA on P-256, in the PEM forms
+//! that OpenSSL writes.
 //!
 //! It is not the CA's key, which every master's process can read.
 

@@ -20,7 +20,8 @@ impl fmt::Display for ConfigErrors {
 impl std::error::Error for ConfigErrors {}
 
 impl ConfigErrors {
-    /// The value, or `None` when it is an error, which is kept. Those of another collection are kept one by one.
+    /// The value, or `None` when it is an error, which is kept. Those of another collection are
+    /// kept one by one.
     pub fn collect<T>(&mut self, result: Result<T>) -> Option<T> {
         let keep = |error: Error| match error.downcast::<Self>() {
             Ok(others) => self.0.extend(others.0),

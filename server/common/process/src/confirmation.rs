@@ -1,4 +1,5 @@
-//! Confirmation of destructive commands. A person at a terminal is asked; a script without one is not.
+//! Confirmation of destructive commands. A person at a terminal is asked; a script without one is
+//! not.
 
 use std::fmt;
 use std::io::{IsTerminal, Write, stderr, stdin};

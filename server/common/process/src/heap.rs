@@ -4,7 +4,8 @@ use std::sync::OnceLock;
 
 use crate::units;
 
-/// Makes the allocator return its free pages at once. The binary sets it, because it chooses the allocator.
+/// Makes the allocator return its free pages at once. The binary sets it, because it chooses the
+/// allocator.
 pub static PURGE: OnceLock<fn()> = OnceLock::new();
 
 /// The resident memory that is not backed by files. It includes what was freed in the last seconds.

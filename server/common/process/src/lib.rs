@@ -1,4 +1,5 @@
-//! What every process of the binary has: the wall clock, shutdown signals, systemd's notifications, errors of its configuration.
+//! What every process of the binary has: the wall clock, shutdown signals, systemd's notifications,
+//! errors of its configuration.
 
 pub mod clock;
 pub mod config_errors;

@@ -1,7 +1,8 @@
 //! Expansion of the `--log` filter into the directives that the logger gets.
 
-/// Enables the spans of requests, reconciliations and pods. They share this target, so that a filter for one module keeps its
-/// lines' context. A later directive for the same target replaces it.
+/// Enables the spans of requests, reconciliations and pods. They share this target, so that a
+/// filter for one module keeps its lines' context. A later directive for the same target replaces
+/// it.
 const SPANS: &str = "trireme_span=info";
 
 /// Log targets of release 0.2.0, each with the target of the same code.
@@ -10,7 +11,8 @@ const RENAMED: [(&str, &str); 2] = [
     ("trireme_endpoints::upgrade", "trireme_upgrade"),
 ];
 
-/// Adds the directive for spans, and translates the targets of earlier releases. An empty filter logs errors.
+/// Adds the directive for spans, and translates the targets of earlier releases. An empty filter
+/// logs errors.
 pub fn expand(filter: &str) -> String {
     let given: Vec<_> = filter.split(',').filter(|directive| !directive.is_empty()).collect();
     if given.is_empty() {
@@ -30,7 +32,8 @@ pub fn expand(filter: &str) -> String {
         }
         named.push(directive.to_owned());
     }
-    // Of two directives for one target the later wins, so a module's own level follows the one it inherits.
+    // Of two directives for one target the later wins, so a module's own level follows the one it
+    // inherits.
     [inherited, named].concat().join(",")
 }
 

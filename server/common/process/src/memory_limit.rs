@@ -1,10 +1,12 @@
-//! The memory that this process may use: the machine's, or the lowest limit of its cgroups. Pools and threads follow from it.
+//! The memory that this process may use: the machine's, or the lowest limit of its cgroups. Pools
+//! and threads follow from it.
 
 use std::path::Path;
 
 /// The smallest master that is supported. A share is never less.
 const SHARE_BYTES_MIN: u64 = 256 << 20;
-/// The memory for each worker of a runtime. A worker has a stack, a cache of the allocator, and a decoded object that no pool counts.
+/// The memory for each worker of a runtime. A worker has a stack, a cache of the allocator, and a
+/// decoded object that no pool counts.
 const BYTES_PER_WORKER: u64 = 128 << 20;
 
 /// The machine's memory, or the limit of this process's cgroup if that is lower.
@@ -12,12 +14,14 @@ pub fn memory_limit_bytes() -> Option<u64> {
     share_bytes(1)
 }
 
-/// The memory of one of several masters on this machine. The limit of a cgroup that has no other master is not divided.
+/// The memory of one of several masters on this machine. The limit of a cgroup that has no other
+/// master is not divided.
 pub fn share_bytes(masters: u64) -> Option<u64> {
     limit_bytes(masters, |path| std::fs::read_to_string(path).unwrap_or_default())
 }
 
-/// The workers of a runtime: one for each processor, or what `TOKIO_WORKER_THREADS` says, as far as the memory allows.
+/// The workers of a runtime: one for each processor, or what `TOKIO_WORKER_THREADS` says, as far as
+/// the memory allows.
 pub fn worker_threads() -> usize {
     let requested = std::env::var("TOKIO_WORKER_THREADS").ok().and_then(|count| count.parse().ok());
     let wanted =
@@ -47,7 +51,8 @@ fn limit_bytes(masters: u64, read: impl Fn(&Path) -> String) -> Option<u64> {
             }
             _ => continue,
         };
-        // A container without a cgroup namespace sees the host's path, and has only the end of it mounted.
+        // A container without a cgroup namespace sees the host's path, and has only the end of it
+        // mounted.
         let parts: Vec<&str> = group.split('/').filter(|part| !part.is_empty()).collect();
         let mut candidates =
             (0..=parts.len()).map(|skipped| Path::new(mount).join(parts[skipped..].join("/")));

@@ -1,4 +1,5 @@
-//! The limit of open files. A shell's is often 1,024: fewer than the tables of a large state, or the connections of its nodes.
+//! The limit of open files. A shell's is often 1,024: fewer than the tables of a large state, or
+//! the connections of its nodes.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 

@@ -15,7 +15,8 @@ pub fn on_signal() -> anyhow::Result<watch::Receiver<bool>> {
         }
         tracing::info!("received a shutdown signal");
         sender.send_replace(true);
-        // The senders live as long as the process: a dropped channel would read as an error, not as "go on".
+        // The senders live as long as the process: a dropped channel would read as an error, not as
+        // "go on".
         sender.closed().await;
     });
     Ok(stop)

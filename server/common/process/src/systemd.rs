@@ -1,16 +1,17 @@
 //! systemd's service notifications (sd_notify). Without `NOTIFY_SOCKET` nothing is sent.
 //!
-//! systemd restarts a service that does not say `READY=1` in time. So a master that waits for other machines says it after
-//! [`PEERS_LIMIT`]: `systemctl start` on the first of three has to return. One that opens its store, or catches up with the
-//! leader, asks for more time: a rolling restart goes on with the next machine when this one serves.
+//! systemd restarts a service that does not say `READY=1` in time. So a master that waits for other
+//! machines says it after [`PEERS_LIMIT`]: `systemctl start` on the first of three has to return.
+//! One that opens its store, or catches up with the leader, asks for more time: a rolling restart
+//! goes on with the next machine when this one serves.
 
 use std::io;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// A master that has waited for other machines for so long counts as started. An election takes well below a second, and
-/// machines that are switched on together are there by then.
+/// A master that has waited for other machines for so long counts as started. An election takes
+/// well below a second, and machines that are switched on together are there by then.
 pub const PEERS_LIMIT: Duration = Duration::from_secs(10);
 /// Between two requests for more time; each asks for far more than that.
 const EXTEND_EVERY: Duration = Duration::from_secs(5);
@@ -37,7 +38,8 @@ pub async fn extending<T>(work: impl Future<Output = T>) -> T {
     }
 }
 
-/// Does work that may have to wait for other machines: after [`PEERS_LIMIT`] the service counts as started, with this status.
+/// Does work that may have to wait for other machines: after [`PEERS_LIMIT`] the service counts as
+/// started, with this status.
 pub async fn waiting_for_peers<T>(status: &str, work: impl Future<Output = T>) -> T {
     tokio::pin!(work);
     match tokio::time::timeout(PEERS_LIMIT, &mut work).await {

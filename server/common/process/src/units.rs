@@ -1,4 +1,5 @@
-//! The units in which `/proc` counts. They come from libc: rustix's own way to find them crashes under valgrind.
+//! The units in which `/proc` counts. They come from libc: rustix's own way to find them crashes
+//! under valgrind.
 
 use nix::unistd::{SysconfVar, sysconf};
 

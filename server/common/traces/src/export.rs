@@ -19,7 +19,8 @@ const EVERY: Duration = Duration::from_secs(1);
 /// Between two warnings while the collector does not answer.
 const COMPLAIN_EVERY: Duration = Duration::from_secs(60);
 
-/// Exports spans for as long as the process runs. Spans that the collector does not take are lost: keeping them would cost memory.
+/// Exports spans for as long as the process runs. Spans that the collector does not take are lost:
+/// keeping them would cost memory.
 pub(super) async fn run(
     mut ended: mpsc::Receiver<SpanData>,
     web: HttpClient,

@@ -61,9 +61,11 @@ fn trusted_keys() -> String {
     fs::read_to_string(TRUSTED_KEYS).unwrap_or_default()
 }
 
-/// Root's record, in which an order has failed if its unit has ended without a result, as in a power failure.
+/// Root's record, in which an order has failed if its unit has ended without a result, as in a
+/// power failure.
 fn current_state() -> Result<MachineState> {
-    // systemd has such a link for each unit that runs. That of this process's own unit shows that it keeps them.
+    // systemd has such a link for each unit that runs. That of this process's own unit shows that
+    // it keeps them.
     let runs = |unit: &str| {
         Path::new(&format!("/run/systemd/units/invocation:trireme-{unit}.service")).is_symlink()
     };

@@ -1,11 +1,14 @@
-//! The protocol of `trireme upgrade`, and the files by which a master or a node hands an upgrade to root.
+//! The protocol of `trireme upgrade`, and the files by which a master or a node hands an upgrade to
+//! root.
 //!
-//! The API only carries the binary and the order. A unit of root installs the binary if the order is signed by a key in
-//! [`TRUSTED_KEYS`], names the binary's digest, and has the machine's challenge, which root changes with each order. So an order
-//! is good for one binary, on one machine, once; and no clock is asked.
+//! The API only carries the binary and the order. A unit of root installs the binary if the order
+//! is signed by a key in [`TRUSTED_KEYS`], names the binary's digest, and has the machine's
+//! challenge, which root changes with each order. So an order is good for one binary, on one
+//! machine, once; and no clock is asked.
 //! An order for a master may carry a change of its settings or keys in place of a binary.
 //!
-//! Builds of different age speak this protocol with each other: add fields with defaults, and remove none.
+//! Builds of different age speak this protocol with each other: add fields with defaults, and
+//! remove none.
 
 mod inbox;
 
@@ -19,8 +22,8 @@ use trireme_pki::upgrade_key::is_signed;
 
 pub use self::inbox::{serve, with_inbox};
 
-/// GET answers with a [`MachineStatus`]. Below it, POST to `binary/OFFSET` takes bytes, to `order` a [`SignedOrder`], and to
-/// `confirmation` the order's challenge. A node has it on its port.
+/// GET answers with a [`MachineStatus`]. Below it, POST to `binary/OFFSET` takes bytes, to `order`
+/// a [`SignedOrder`], and to `confirmation` the order's challenge. A node has it on its port.
 pub const PATH: &str = "/trireme/upgrade";
 /// A master answers everybody with the text of its [`TRUSTED_KEYS`].
 pub const KEYS_PATH: &str = "/trireme/upgrade-keys";
@@ -59,8 +62,8 @@ pub struct Order {
     pub level: u32,
     /// How long each unit may take until it serves, and the command until it confirms.
     pub timeout_s: u64,
-    /// What `trireme config set` or `trireme keys` changes; only root interprets it. The digest is then empty, so that releases up to
-    /// 0.4.0 refuse the order.
+    /// What `trireme config set` or `trireme keys` changes; only root interprets it. The digest is
+    /// then empty, so that releases up to 0.4.0 refuse the order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<api_json::Value>,
 }

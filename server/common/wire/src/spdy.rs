@@ -1,7 +1,9 @@
-//! As much of a SPDY/3.1 client as Kubernetes' streams need: it opens streams, and sends and receives data.
+//! As much of a SPDY/3.1 client as Kubernetes' streams need: it opens streams, and sends and
+//! receives data.
 //!
-//! Headers must be a zlib stream, but may be stored in it uncompressed, and those of replies say nothing. So this needs
-//! neither zlib nor SPDY's dictionary. Kubernetes' servers use no flow control.
+//! Headers must be a zlib stream, but may be stored in it uncompressed, and those of replies say
+//! nothing. So this needs neither zlib nor SPDY's dictionary. Kubernetes' servers use no flow
+//! control.
 
 use std::io;
 

@@ -1,6 +1,7 @@
 //! The cluster, as the controllers read and write it.
 //!
-//! They keep no cache. Objects are searched for a word before they are parsed, so that those of no concern cost next to nothing.
+//! They keep no cache. Objects are searched for a word before they are parsed, so that those of no
+//! concern cost next to nothing.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,8 @@
-//! The cloud controller manager: the node, node lifecycle, route and service controllers over one `Provider`.
+//! The cloud controller manager: the node, node lifecycle, route and service controllers over one
+//! `Provider`.
 //!
-//! It runs on the Raft leader, beside the manager and not in it, because it waits for a cloud. Its writes carry the manager's
-//! epoch, and the revision of the object that they were decided on.
+//! It runs on the Raft leader, beside the manager and not in it, because it waits for a cloud. Its
+//! writes carry the manager's epoch, and the revision of the object that they were decided on.
 
 mod cluster;
 mod controllers;
@@ -27,7 +28,8 @@ pub struct Settings {
     pub provider: ProviderChoice,
     /// The addresses of the local provider; without any, it uses the nodes' own.
     pub pool: Vec<AddressRange>,
-    /// The address that the leader holds. The local provider gives it to the Services that ask for it.
+    /// The address that the leader holds. The local provider gives it to the Services that ask for
+    /// it.
     pub virtual_address: Option<Ipv4Addr>,
 }
 

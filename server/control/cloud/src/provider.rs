@@ -1,4 +1,5 @@
-//! The interface of a cloud. `proto/cloud.proto` is the same interface out of process, and says what each call means.
+//! The interface of a cloud. `proto/cloud.proto` is the same interface out of process, and says
+//! what each call means.
 
 use tonic::{Result, Status, async_trait};
 
@@ -11,7 +12,8 @@ mod messages {
 
 #[async_trait]
 pub trait Provider: Send + Sync {
-    /// Whether it has anything outside the cluster's objects. Without that, only `ensure_load_balancer` is called.
+    /// Whether it has anything outside the cluster's objects. Without that, only
+    /// `ensure_load_balancer` is called.
     fn has_resources(&self) -> bool {
         true
     }

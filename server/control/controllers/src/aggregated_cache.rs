@@ -1,6 +1,7 @@
 //! The garbage collector's cache of aggregated APIs, in place of Kubernetes' metadata informers.
 //!
-//! Deletions of stored objects read only this cache, so an API that is slow or down holds up nothing but its own objects.
+//! Deletions of stored objects read only this cache, so an API that is slow or down holds up
+//! nothing but its own objects.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -9,7 +10,8 @@ use raft_state::Revision;
 
 use crate::objects::{Meta, Owner};
 
-/// How many orphaning owners are remembered: about 400 KB, and far more than are deleted during one slow list.
+/// How many orphaning owners are remembered: about 400 KB, and far more than are deleted during one
+/// slow list.
 const ORPHANING_MAX: usize = 4096;
 
 /// What is known of an owner.
@@ -22,7 +24,8 @@ pub(crate) enum OwnerState {
     Unknown,
 }
 
-/// An owner as a dependent names it. The UID alone is not enough: a reference with a wrong name says nothing about the others.
+/// An owner as a dependent names it. The UID alone is not enough: a reference with a wrong name
+/// says nothing about the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct OwnerAddress {
     /// As `pets.io/v1`.
@@ -80,7 +83,8 @@ pub struct CachedGroup {
     pub(crate) owners: BTreeMap<OwnerAddress, OwnerState>,
     /// The view's revision when the last list began.
     pub(crate) revision: Revision,
-    /// Whether that list was quick and found a resource. Only then does a deletion ask for a new one.
+    /// Whether that list was quick and found a resource. Only then does a deletion ask for a new
+    /// one.
     pub(crate) is_responsive: bool,
     /// Why that list was incomplete.
     pub(crate) failure: Option<String>,
@@ -92,7 +96,8 @@ pub(crate) struct AggregatedCache {
     pub(crate) groups: BTreeMap<String, CachedGroup>,
     /// The highest revision of a stored object that waits for the garbage collector.
     pub(crate) last_deletion: Revision,
-    /// The UIDs of recent owners with the policy Orphan. A dependent that is listed after its owner has gone is still kept.
+    /// The UIDs of recent owners with the policy Orphan. A dependent that is listed after its owner
+    /// has gone is still kept.
     orphaning: BTreeSet<Arc<str>>,
     /// The same, oldest first.
     orphaning_order: VecDeque<Arc<str>>,

@@ -46,7 +46,8 @@ impl Change {
         self.pods[1].as_deref()
     }
 
-    /// Whether a pod has changed only in its revision and in fields that the view drops, as most annotations.
+    /// Whether a pod has changed only in its revision and in fields that the view drops, as most
+    /// annotations.
     pub fn leaves_pod_equal(&self) -> bool {
         let [Some(old), Some(new)] = &self.pods else { return false };
         let meta = Arc::new(Meta { revision: old.meta.revision, ..Meta::clone(&new.meta) });

@@ -14,7 +14,8 @@ use raft_state::Revision;
 use crate::objects::{HasStatus, Meta, Object, Resource};
 use crate::{CachedGroup, Memory, Now, Observation, OwnerAddress};
 
-/// A placeholder in the message of an event after an [`Intent::Create`], for the name of the created object.
+/// A placeholder in the message of an event after an [`Intent::Create`], for the name of the
+/// created object.
 pub const CREATED_NAME: &str = "{name}";
 
 /// The result of one reconciliation.
@@ -24,11 +25,13 @@ pub struct Plan {
     pub intents: Vec<Intent>,
     /// When to reconcile the key again even if nothing changes, in microseconds since the epoch.
     pub again_at_us: Option<i64>,
-    /// What the controller observed of the key: the next reconciliation in this epoch gets it as [`crate::Now::last`].
+    /// What the controller observed of the key: the next reconciliation in this epoch gets it as
+    /// [`crate::Now::last`].
     pub observation: Option<Observation>,
     /// State for the next reconciliation of the key in this epoch: [`Plan::remember`].
     pub memory: Option<Memory>,
-    /// How many objects the key needs, if it may take several plans to create them. Creations far beyond that are throttled.
+    /// How many objects the key needs, if it may take several plans to create them. Creations far
+    /// beyond that are throttled.
     pub desired_count: i64,
     /// Replaces what the view has cached of the aggregated API group that the key names.
     pub cached_group: Option<Box<CachedGroup>>,
@@ -83,7 +86,8 @@ impl Plan {
         plan
     }
 
-    /// Hands state to the next reconciliation of the key ([`Now::recall`]). What a plan does not remember is forgotten.
+    /// Hands state to the next reconciliation of the key ([`Now::recall`]). What a plan does not
+    /// remember is forgotten.
     pub fn remember(&mut self, state: impl Any + Send + Sync) {
         self.memory = Some(Memory(Arc::new(state)));
     }
@@ -98,8 +102,8 @@ impl Plan {
         self.intents.push(intent);
     }
 
-    /// Adds a merge patch with a precondition on the object's revision. It is merged with an earlier one on the same
-    /// revision: after the first of two patches, the second would conflict.
+    /// Adds a merge patch with a precondition on the object's revision. It is merged with an
+    /// earlier one on the same revision: after the first of two patches, the second would conflict.
     pub fn patch(&mut self, target: Target, at: Revision, mut patch: Value) {
         let same = |intent: &Intent| matches!(intent, Intent::Patch { target: t, at: a, .. } if *t == target && *a == Some(at));
         if let Some(place) = self.intents.iter().position(same)
@@ -178,7 +182,8 @@ pub enum Intent {
         /// The object.
         object: Value,
     },
-    /// Replace an object, if it still has this revision. After a conflict the key is reconciled again.
+    /// Replace an object, if it still has this revision. After a conflict the key is reconciled
+    /// again.
     Update {
         /// The object.
         target: Target,
@@ -216,7 +221,8 @@ pub enum Intent {
         /// RFC 7386.
         patch: Value,
     },
-    /// Fail unless a user may create one of these subresources: the first step of an [`Intent::InOrder`].
+    /// Fail unless a user may create one of these subresources: the first step of an
+    /// [`Intent::InOrder`].
     AuthorizeCreation {
         /// A `UserInfo`.
         user: Value,
@@ -225,7 +231,8 @@ pub enum Intent {
         /// As `nodeclient`.
         subresources: &'static [&'static str],
     },
-    /// Sign a CertificateSigningRequest with the cluster's authority, and write the certificate into its status.
+    /// Sign a CertificateSigningRequest with the cluster's authority, and write the certificate
+    /// into its status.
     IssueCertificate {
         /// The request.
         target: Target,
@@ -238,22 +245,24 @@ pub enum Intent {
     },
     /// Send these one after the other, up to the first that fails.
     InOrder(Vec<Intent>),
-    /// Commit a command that changes nothing, to learn whether the store takes writes. The outcome is in [`Now::answers`].
+    /// Commit a command that changes nothing, to learn whether the store takes writes. The outcome
+    /// is in [`Now::answers`].
     ProbeStore,
     /// Read from an aggregated API. The next reconciliation finds the result in [`Now::answers`].
     Get {
         /// Path and query.
         path: String,
     },
-    /// List the deletable objects of an aggregated API. The next reconciliation finds them in [`Now::answers`], and its view
-    /// is at least as new as the list.
+    /// List the deletable objects of an aggregated API. The next reconciliation finds them in
+    /// [`Now::answers`], and its view is at least as new as the list.
     ListAggregated {
         /// The API, as `/apis/pets.io/v1`.
         path: String,
         /// Empty for the whole cluster.
         namespace: String,
     },
-    /// Ask an aggregated API for an owner by name. [`Now::answers`] has its metadata, or null if the API answers 404.
+    /// Ask an aggregated API for an owner by name. [`Now::answers`] has its metadata, or null if
+    /// the API answers 404.
     GetAggregatedOwner(OwnerAddress),
     /// Delete an object of an aggregated API.
     DeleteAggregated {
@@ -296,7 +305,8 @@ pub enum Intent {
         /// The remaining finalizers.
         finalizers: Vec<String>,
     },
-    /// Bind a pod to a node (`pods/binding`). It fails when the pod is bound or deleted, or has another UID.
+    /// Bind a pod to a node (`pods/binding`). It fails when the pod is bound or deleted, or has
+    /// another UID.
     Bind {
         /// The pod.
         target: Target,
@@ -307,8 +317,8 @@ pub enum Intent {
         /// Name of the node.
         node: String,
     },
-    /// Report an event. Equal ones are counted in a series. After another intent it reports that one, and is sent only when
-    /// that one succeeded.
+    /// Report an event. Equal ones are counted in a series. After another intent it reports that
+    /// one, and is sent only when that one succeeded.
     Event {
         /// The object that it is about.
         regarding: Target,
@@ -372,7 +382,8 @@ impl Intent {
         }
     }
 
-    /// Merges fields into the status of the object with this UID, if it still has the revision `at` when one is given.
+    /// Merges fields into the status of the object with this UID, if it still has the revision `at`
+    /// when one is given.
     pub fn write_status<K: HasStatus>(
         meta: &Meta,
         at: Option<Revision>,
@@ -382,7 +393,8 @@ impl Intent {
         Self::PatchStatus { target, at, patch: status_patch::<K>(meta, fields) }
     }
 
-    /// Merges fields into the metadata of an object of any kind, if the object is still as the view has it.
+    /// Merges fields into the metadata of an object of any kind, if the object is still as the view
+    /// has it.
     pub fn merge_metadata(kind: &'static Kind, meta: &Meta, fields: ObjectMeta) -> Self {
         Self::patch(kind, meta, with_field(PartialObjectMetadata::METADATA, fields).into_json())
     }
@@ -445,7 +457,8 @@ impl Intent {
         Self::event(kind, meta, "Warning", reason, message.into())
     }
 
-    /// The warning about an object whose work has panicked. An Event gets none: that one could cause the next panic.
+    /// The warning about an object whose work has panicked. An Event gets none: that one could
+    /// cause the next panic.
     pub fn panic_warning(kind: &'static Kind, meta: &Meta, message: String) -> Option<Self> {
         (!kind.is(&EVENT)).then(|| Self::warning(kind, meta, panic_boundary::EVENT_REASON, message))
     }

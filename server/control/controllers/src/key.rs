@@ -31,7 +31,8 @@ impl PartialOrd for Key {
     }
 }
 
-/// An empty `String` points to no memory, and glibc's `memcmp` for AVX-512 is many times slower on such a pointer.
+/// An empty `String` points to no memory, and glibc's `memcmp` for AVX-512 is many times slower on
+/// such a pointer.
 #[inline]
 fn compare(a: &str, b: &str) -> Ordering {
     if a.is_empty() || b.is_empty() { a.len().cmp(&b.len()) } else { a.cmp(b) }

@@ -1,8 +1,9 @@
 //! The controllers, as functions without side effects.
 //!
-//! A controller turns a [`View`] of the cluster into a [`Plan`]: a list of API requests. The manager (`server/control/manager`) sends
-//! them through the same defaulting, admission and validation as any other request, stamped with its epoch. Nothing here
-//! awaits, reads a clock or does I/O, so that a test or a simulation can drive all of it.
+//! A controller turns a [`View`] of the cluster into a [`Plan`]: a list of API requests. The
+//! manager (`server/control/manager`) sends them through the same defaulting, admission and
+//! validation as any other request, stamped with its epoch. Nothing here awaits, reads a clock or
+//! does I/O, so that a test or a simulation can drive all of it.
 //!
 //! A controller is one file in `controllers/` and one row in [`controllers::ALL`].
 

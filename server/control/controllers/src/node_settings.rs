@@ -11,9 +11,11 @@ pub struct NodeSettings {
     pub eviction_rate: f64,
     /// The same in a large unhealthy zone (`--secondary-node-eviction-rate`).
     pub secondary_eviction_rate: f64,
-    /// An unhealthy zone of at most this many nodes evicts nothing (`--large-cluster-size-threshold`).
+    /// An unhealthy zone of at most this many nodes evicts nothing
+    /// (`--large-cluster-size-threshold`).
     pub small_zone: usize,
-    /// The share of nodes that are not ready from which a zone is unhealthy (`--unhealthy-zone-threshold`).
+    /// The share of nodes that are not ready from which a zone is unhealthy
+    /// (`--unhealthy-zone-threshold`).
     pub unhealthy_share: f64,
 }
 

@@ -1,8 +1,10 @@
-//! The time for controllers, by two clocks: the wall clock, which stamps objects and may jump, and the steady clock.
+//! The time for controllers, by two clocks: the wall clock, which stamps objects and may jump, and
+//! the steady clock.
 //!
-//! A controller measures how long a condition lasts as those of Kubernetes do: from when this manager observed it first, by
-//! the steady clock. So a jump of the leader's or a node's wall clock does not make a condition older than it is.
-//! [`Timers`](crate::Timers) carries the measurements to a new leader.
+//! A controller measures how long a condition lasts as those of Kubernetes do: from when this
+//! manager observed it first, by the steady clock. So a jump of the leader's or a node's wall clock
+//! does not make a condition older than it is. [`Timers`](crate::Timers) carries the measurements
+//! to a new leader.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -13,9 +15,11 @@ use api_json::Value;
 /// A point in time by both clocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Moment {
-    /// The wall clock, microseconds since the Unix epoch: for the timestamps of objects. It may jump.
+    /// The wall clock, microseconds since the Unix epoch: for the timestamps of objects. It may
+    /// jump.
     pub wall_us: i64,
-    /// The steady clock, which never goes back, microseconds that this master has had a quorum: for timers.
+    /// The steady clock, which never goes back, microseconds that this master has had a quorum: for
+    /// timers.
     pub steady_us: i64,
 }
 
@@ -35,8 +39,8 @@ pub struct Observation {
     pub since_us: i64,
 }
 
-/// State that a controller carries from one reconciliation of a key to the next. A new leader starts without it, unless the
-/// controller [keeps its timers](crate::Controller::keeping_timers).
+/// State that a controller carries from one reconciliation of a key to the next. A new leader
+/// starts without it, unless the controller [keeps its timers](crate::Controller::keeping_timers).
 #[derive(Clone, Debug)]
 pub struct Memory(pub(crate) Arc<dyn Any + Send + Sync>);
 
@@ -46,7 +50,8 @@ impl PartialEq for Memory {
     }
 }
 
-/// A request that the API refused for another reason than a conflict: a quota, a webhook, an invalid template.
+/// A request that the API refused for another reason than a conflict: a quota, a webhook, an
+/// invalid template.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// `create`, `delete` or `update`.
@@ -100,7 +105,8 @@ impl Now {
         }
     }
 
-    /// When an observation will have lasted `length_us`, by the wall clock unless that jumps; `None` when it has already.
+    /// When an observation will have lasted `length_us`, by the wall clock unless that jumps;
+    /// `None` when it has already.
     pub fn until(&self, observation: &Observation, length_us: i64) -> Option<i64> {
         let left_us = observation.since_us.saturating_add(length_us).saturating_sub(self.steady_us);
         (left_us > 0).then(|| self.wall_us.saturating_add(left_us))

@@ -1,5 +1,5 @@
-//! The size of plans. A workload multiplies its template by a number, so a plan ends at a size as well as at a count of requests.
-//! What is left over is planned when the plan has been carried out.
+//! The size of plans. A workload multiplies its template by a number, so a plan ends at a size as
+//! well as at a count of requests. What is left over is planned when the plan has been carried out.
 
 use api_json::Value;
 

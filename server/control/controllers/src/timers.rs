@@ -1,8 +1,9 @@
 //! The controllers' timers on a follower, so that a new leader continues them.
 //!
-//! A follower runs the controllers that [keep their timers](Controller::keeping_timers) on its own view, and discards their requests.
-//! What remains is since when each condition has lasted, by this master's steady clock. A follower sees a change after it was
-//! committed, so a timer may end late, and never early.
+//! A follower runs the controllers that [keep their timers](Controller::keeping_timers) on its own
+//! view, and discards their requests. What remains is since when each condition has lasted, by this
+//! master's steady clock. A follower sees a change after it was committed, so a timer may end late,
+//! and never early.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! The controller of the objects that every cluster has: restores them after a change, and updates the endpoints of the
-//! `kubernetes` Service when members join, leave or move.
+//! The controller of the objects that every cluster has: restores them after a change, and updates
+//! the endpoints of the `kubernetes` Service when members join, leave or move.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use tokio::sync::watch;
 use super::Options;
 use super::executor::Executor;
 
-/// The interval between two attempts after an error: as kube-apiserver's reconciler of these objects.
+/// The interval between two attempts after an error: as kube-apiserver's reconciler of these
+/// objects.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The pause between two repairs: another client may keep changing the same object.
 const REPAIR_PAUSE: Duration = Duration::from_secs(1);

@@ -1,5 +1,5 @@
-//! Releases claims on Service addresses and node ports that belong to no Service, as a creation that failed halfway leaves
-//! them.
+//! Releases claims on Service addresses and node ports that belong to no Service, as a creation
+//! that failed halfway leaves them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use raft_state::{Action, Command, Expect, ObjectCommand, RevisionTimes, Snapshot
 use super::Options;
 use super::executor::{Executor, REQUEST_TIMEOUT};
 
-/// How long a claim must have had no Service: a claim is made before its Service, whose creation takes
-/// [`REQUEST_TIMEOUT`] at most.
+/// How long a claim must have had no Service: a claim is made before its Service, whose creation
+/// takes [`REQUEST_TIMEOUT`] at most.
 const CLAIM_GRACE: Duration = Duration::from_secs(60);
 
-/// Releases the claims that had no Service a minute ago and have none now. Those that are minutes old by their revision go at once,
-/// because this leader may not last a minute.
+/// Releases the claims that had no Service a minute ago and have none now. Those that are minutes
+/// old by their revision go at once, because this leader may not last a minute.
 pub(super) async fn release_orphaned_claims(options: Options, executor: Arc<Executor>) {
     let snapshot = options.store.snapshot();
     let expired = snapshot.cluster_metadata().record::<RevisionTimes>().unwrap_or_default().expired;

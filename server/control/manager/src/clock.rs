@@ -1,5 +1,6 @@
-//! The manager's clocks. The steady one spans epochs, and stands still while this master has no quorum: a node that can reach no
-//! quorum cannot report, so that time counts against no grace period or toleration.
+//! The manager's clocks. The steady one spans epochs, and stands still while this master has no
+//! quorum: a node that can reach no quorum cannot report, so that time counts against no grace
+//! period or toleration.
 
 use std::convert::Infallible;
 use std::sync::Arc;

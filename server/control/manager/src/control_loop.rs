@@ -1,4 +1,5 @@
-//! The control loop of an epoch: applies events to the controllers and the scheduler, and runs their decisions as tasks.
+//! The control loop of an epoch: applies events to the controllers and the scheduler, and runs
+//! their decisions as tasks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,17 +22,20 @@ use super::{Options, claim_repair, plan_execution};
 
 /// The most events applied at once: between two batches the controllers and the scheduler run.
 const EVENTS_MAX: usize = 1024;
-/// The interval of the claim repair: as that of kube-apiserver's repair loops for Service addresses and ports.
+/// The interval of the claim repair: as that of kube-apiserver's repair loops for Service addresses
+/// and ports.
 const CLAIM_REPAIR_INTERVAL: Duration = Duration::from_secs(180);
 
-/// So long after any activity, queue lengths are updated in the metrics, and the members are checked for changes.
+/// So long after any activity, queue lengths are updated in the metrics, and the members are
+/// checked for changes.
 const METRICS_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The longest sleep. A timer can stand for any time that an object names, which no `Instant` has to hold.
+/// The longest sleep. A timer can stand for any time that an object names, which no `Instant` has
+/// to hold.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 
-/// Creates the default objects, and brings the informer up to the start of the epoch. Returns the members that those objects name, or
-/// the reason why the epoch ends.
+/// Creates the default objects, and brings the informer up to the start of the epoch. Returns the
+/// members that those objects name, or the reason why the epoch ends.
 pub(super) async fn prepare(
     options: &Options,
     executor: &Executor,
@@ -103,7 +107,8 @@ pub(super) async fn run(
             .min(SLEEP_MAX)
         });
         tokio::select! {
-            // Completions come before events: under a constant stream of events, plans would stay in flight for ever.
+            // Completions come before events: under a constant stream of events, plans would stay
+            // in flight for ever.
             biased;
             () = &mut claim_timer => {
                 let repair = claim_repair::release_orphaned_claims(options.clone(), executor.clone());

@@ -14,11 +14,12 @@ use tokio::sync::Semaphore;
 use super::clock::Clock;
 use super::{Metrics, Options, Runtime, users};
 
-/// The timeout of a request. It covers several elections, so that only a request without a quorum runs into it.
+/// The timeout of a request. It covers several elections, so that only a request without a quorum
+/// runs into it.
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The most requests that one controller, or the scheduler, has in flight. Those that are ready to be written wait for a
-/// place in the store's window, which is narrower.
+/// The most requests that one controller, or the scheduler, has in flight. Those that are ready to
+/// be written wait for a place in the store's window, which is narrower.
 pub(super) const REQUESTS_MAX: usize = 256;
 
 /// The field manager of controllers, by which tools such as Argo CD recognise their fields.
@@ -49,7 +50,8 @@ impl Executor {
         self.clock.moment()
     }
 
-    /// The caller of a controller's requests, with the field manager that does the same work in Kubernetes.
+    /// The caller of a controller's requests, with the field manager that does the same work in
+    /// Kubernetes.
     pub(super) fn controller_caller(&self, controller: &str) -> Caller {
         let manager = match controller {
             "crd-naming-controller" | "crd-finalizer" | "system-namespaces-controller" => {
@@ -76,7 +78,8 @@ impl Executor {
 
 /// Why an error ends the epoch; `None` for other errors.
 ///
-/// After a write with an unknown outcome the view may lack it: only a new epoch excludes that it is applied later.
+/// After a write with an unknown outcome the view may lack it: only a new epoch excludes that it is
+/// applied later.
 pub(super) fn epoch_end(status: &Status) -> Option<&'static str> {
     match status.write? {
         WriteFailure::StaleEpoch => Some("another member opened a newer epoch"),

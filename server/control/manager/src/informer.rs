@@ -1,7 +1,9 @@
-//! The informer: keeps the controllers' view, their timers and the scheduler's cache current on a follower.
+//! The informer: keeps the controllers' view, their timers and the scheduler's cache current on a
+//! follower.
 //!
-//! So an epoch can start at once after an election, however many objects there are. Events are coalesced: many objects change
-//! several times in a row, and only the last event of each is parsed.
+//! So an epoch can start at once after an election, however many objects there are. Events are
+//! coalesced: many objects change several times in a row, and only the last event of each is
+//! parsed.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -23,9 +25,11 @@ use super::{Options, Runtime};
 const EVENTS_MAX: usize = 4096;
 /// The interval at which events are fetched: a follower does not need to wake for each.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The longest time for which events are coalesced. A follower's timers start this much later than the leader's.
+/// The longest time for which events are coalesced. A follower's timers start this much later than
+/// the leader's.
 const COALESCE_MAX: Duration = Duration::from_secs(1);
-/// The most objects whose events wait. Applying this many takes some ten milliseconds at the start of an epoch.
+/// The most objects whose events wait. Applying this many takes some ten milliseconds at the start
+/// of an epoch.
 const PENDING_MAX: usize = 4096;
 /// The most bytes of such events. Meanwhile the view keeps the versions that they replace.
 const PENDING_BYTES_MAX: usize = 4 << 20;
@@ -65,7 +69,8 @@ impl Informer {
         }
     }
 
-    /// Follows the events until the future is dropped, which is safe at any time: every fetched event is applied or pending.
+    /// Follows the events until the future is dropped, which is safe at any time: every fetched
+    /// event is applied or pending.
     pub(super) async fn run(&mut self, options: &Options) -> Infallible {
         loop {
             self.follow(options).await;
@@ -85,8 +90,8 @@ impl Informer {
         self.apply_pending(options);
     }
 
-    /// Starts from a snapshot, after the history was compacted or a Raft snapshot was installed. The timers are dropped, because
-    /// the events that were missed may have ended their conditions.
+    /// Starts from a snapshot, after the history was compacted or a Raft snapshot was installed.
+    /// The timers are dropped, because the events that were missed may have ended their conditions.
     fn restart(&mut self, options: &Options) {
         // Two views may not fit in memory.
         self.view = View::default();
@@ -140,7 +145,8 @@ impl Informer {
                 continue;
             }
             let key = event.entry.key_bytes();
-            // The timers see every version of a Node: a taint that goes and comes back restarts the tolerations.
+            // The timers see every version of a Node: a taint that goes and comes back restarts the
+            // tolerations.
             if key.starts_with(nodes.as_bytes()) && self.pending.contains_key(&key) {
                 self.apply_pending(options);
             }

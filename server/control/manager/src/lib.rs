@@ -1,8 +1,10 @@
-//! The controller manager and the scheduler of a master: they run on the Raft leader only, fenced by an epoch.
+//! The controller manager and the scheduler of a master: they run on the Raft leader only, fenced
+//! by an epoch.
 //!
-//! A leader with a quorum commits an `OpenEpoch` command, brings its view of the cluster up to that point, and stamps every
-//! command with the epoch. The epoch ends with the leadership, or when another member opens one: from then on the state
-//! refuses commands that carry it, also those that are still in flight.
+//! A leader with a quorum commits an `OpenEpoch` command, brings its view of the cluster up to that
+//! point, and stamps every command with the epoch. The epoch ends with the leadership, or when
+//! another member opens one: from then on the state refuses commands that carry it, also those that
+//! are still in flight.
 
 mod bootstrap_controller;
 mod claim_repair;
@@ -41,11 +43,12 @@ pub use server_controllers::{MissedWork, NodeSettings, TimerAge};
 /// How long opening an epoch may take. Then the leadership is checked again: it may have moved.
 const OPEN_EPOCH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The pause between two epochs, so that one that ends at once does not fill the log with `OpenEpoch` commands.
+/// The pause between two epochs, so that one that ends at once does not fill the log with
+/// `OpenEpoch` commands.
 const EPOCH_PAUSE: Duration = Duration::from_millis(100);
 
-/// Runs the manager until `stop` turns true: the control loop while this member leads, else an [`Informer`], so that the next
-/// epoch starts with a current view and running timers.
+/// Runs the manager until `stop` turns true: the control loop while this member leads, else an
+/// [`Informer`], so that the next epoch starts with a current view and running timers.
 #[inline(never)] // Boxed, to be compiled in this crate alone.
 pub fn run(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
@@ -62,7 +65,8 @@ pub fn run(options: Options, mut stop: watch::Receiver<bool>) -> BoxFuture<'stat
 /// Alternates between following and leading, until the store ends.
 async fn follow_and_lead(options: &Options, clock: &Arc<Clock>) {
     let mut status = options.store.status();
-    // After a start the member replays its log: following those events would cost more than one snapshot later.
+    // After a start the member replays its log: following those events would cost more than one
+    // snapshot later.
     if status.wait_for(has_quorum).await.is_err() {
         return;
     }

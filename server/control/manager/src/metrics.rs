@@ -1,6 +1,7 @@
 //! The manager's metrics and its status report.
 //!
-//! Metrics have the names of Kubernetes' controller manager and scheduler where those have one for the same thing.
+//! Metrics have the names of Kubernetes' controller manager and scheduler where those have one for
+//! the same thing.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;

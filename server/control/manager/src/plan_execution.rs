@@ -1,4 +1,5 @@
-//! Carries out the plans of controllers: sends their intents to the API, in the controller's name and with the epoch.
+//! Carries out the plans of controllers: sends their intents to the API, in the controller's name
+//! and with the epoch.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,15 +26,19 @@ use tokio::sync::mpsc;
 use super::completion::Completion;
 use super::executor::{Executor, REQUESTS_MAX, epoch_end};
 
-/// The creations that a plan begins with. A refusal, as by a quota or a webhook, ends a plan's creations after about this many.
+/// The creations that a plan begins with. A refusal, as by a quota or a webhook, ends a plan's
+/// creations after about this many.
 const SLOW_START: usize = 16;
-/// How many more creations may be in flight after each success: the window is fully open after two round trips.
+/// How many more creations may be in flight after each success: the window is fully open after two
+/// round trips.
 const SLOW_START_STEP: usize = 3;
-/// A request takes one more of its controller's permits for each so many bytes, which bounds those in flight to 8 MiB.
+/// A request takes one more of its controller's permits for each so many bytes, which bounds those
+/// in flight to 8 MiB.
 const PERMIT_BYTES: usize = 32 << 10;
 /// The most permits of a request: one that hangs in a webhook leaves room for others.
 const PERMITS_MAX: usize = REQUESTS_MAX / 4;
-/// Owners that an aggregated API is asked for at once: as many as Kubernetes' garbage collector has workers.
+/// Owners that an aggregated API is asked for at once: as many as Kubernetes' garbage collector has
+/// workers.
 const LOOKUPS_IN_FLIGHT: usize = 20;
 /// The key of the token in the data of a ServiceAccount's Secret.
 const TOKEN_KEY: &str = "token";
@@ -47,7 +52,8 @@ fn address(target: Target) -> Address {
     }
 }
 
-/// Groups each intent of a plan with the events after it, which report it. Events at the beginning are groups of their own.
+/// Groups each intent of a plan with the events after it, which report it. Events at the beginning
+/// are groups of their own.
 fn group_events(intents: Vec<Intent>) -> Vec<Vec<Intent>> {
     let mut groups: Vec<Vec<Intent>> = Vec::new();
     for intent in intents {
@@ -80,7 +86,8 @@ fn permits(executor: &Executor, group: &[Intent]) -> u32 {
     (1 + bytes / PERMIT_BYTES).min(PERMITS_MAX) as u32
 }
 
-/// The controller that sends a group in Kubernetes, where Endpoints and EndpointSlices have one each.
+/// The controller that sends a group in Kubernetes, where Endpoints and EndpointSlices have one
+/// each.
 fn writer<'a>(controller: &'a str, group: &[Intent]) -> &'a str {
     match group.first() {
         Some(
@@ -158,7 +165,8 @@ async fn read(executor: &Executor, controller: &str, reads: Vec<Intent>) -> Plan
             }
             Intent::ListAggregated { path, namespace } => {
                 let answer = executor.api.list_aggregated(caller, &path, &namespace).await;
-                // No epoch fences writes to another server, so a list counts only with a view that is at least as new.
+                // No epoch fences writes to another server, so a list counts only with a view that
+                // is at least as new.
                 match executor.store.read(ReadLevel::Linearizable, caller.deadline).await {
                     Ok(snapshot) => {
                         result.revision = snapshot.revision();
@@ -287,11 +295,14 @@ pub(super) async fn execute_plan(
 /// What an error of a request means for its plan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ErrorClass {
-    /// The object to change or delete is gone, or the one to create exists: the view will include it.
+    /// The object to change or delete is gone, or the one to create exists: the view will include
+    /// it.
     Obsolete,
-    /// The object changed meanwhile, as happens in normal operation: the key is reconciled again on a newer view.
+    /// The object changed meanwhile, as happens in normal operation: the key is reconciled again on
+    /// a newer view.
     Retry,
-    /// The request is wrong or forbidden, or the API failed: the log says so, and the key is tried again after a backoff.
+    /// The request is wrong or forbidden, or the API failed: the log says so, and the key is tried
+    /// again after a backoff.
     Unexpected,
 }
 

@@ -1,4 +1,5 @@
-//! The environment of the manager, tasks, clocks and keys, as a trait: the simulator provides its own.
+//! The environment of the manager, tasks, clocks and keys, as a trait: the simulator provides its
+//! own.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -22,7 +23,8 @@ pub trait Runtime: Send + Sync + 'static {
     /// The steady clock, for deadlines and timers.
     fn now(&self) -> Instant;
 
-    /// The member with an IP address in place of a host name in its API address; `None` while that is unknown.
+    /// The member with an IP address in place of a host name in its API address; `None` while that
+    /// is unknown.
     fn resolve(&self, member: Member) -> Option<Member> {
         Some(member)
     }
@@ -37,10 +39,12 @@ pub trait Runtime: Send + Sync + 'static {
         Box::pin(std::future::pending())
     }
 
-    /// Is called shortly after any activity. Tests call `find`, which reconciles every object and is too slow for a real cluster.
+    /// Is called shortly after any activity. Tests call `find`, which reconciles every object and
+    /// is too slow for a real cluster.
     fn check_at_rest(&self, _find: &dyn Fn() -> Vec<MissedWork>) {}
 
-    /// The `status.certificate` for a CertificateSigningRequest, valid between two times in seconds since the Unix epoch.
+    /// The `status.certificate` for a CertificateSigningRequest, valid between two times in seconds
+    /// since the Unix epoch.
     fn sign(&self, _request: &Value, _validity_s: Range<i64>) -> Result<String, String> {
         Err("there is no certificate authority".to_owned())
     }

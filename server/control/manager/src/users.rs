@@ -1,6 +1,8 @@
-//! The users as whom controllers write: those of kube-controller-manager with `--use-service-account-credentials`.
+//! The users as whom controllers write: those of kube-controller-manager with
+//! `--use-service-account-credentials`.
 //!
-//! Admission policies and webhooks recognize Kubernetes' own components by these names and their groups.
+//! Admission policies and webhooks recognize Kubernetes' own components by these names and their
+//! groups.
 
 use api_rest::Identity;
 

@@ -55,7 +55,8 @@ impl Daemon {
     }
 }
 
-/// The tolerations of a DaemonSet's pods: those of its template, and those that every DaemonSet gets.
+/// The tolerations of a DaemonSet's pods: those of its template, and those that every DaemonSet
+/// gets.
 pub fn tolerations(spec: &Value) -> Vec<Value> {
     with_defaults(PodSpec::of(spec)).into_iter().map(Toleration::into_json).collect()
 }

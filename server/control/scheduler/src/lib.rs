@@ -1,11 +1,15 @@
-//! The scheduler: assigns pending pods to nodes, with the plugins and the configuration of kube-scheduler.
+//! The scheduler: assigns pending pods to nodes, with the plugins and the configuration of
+//! kube-scheduler.
 //!
-//! It has no side effects. It learns the cluster from a snapshot and the events after it, returns [`Decisions`] for the manager
-//! to carry out, and is told each [`Outcome`]. A pod with a chosen node is assumed to run there until its binding fails.
+//! It has no side effects. It learns the cluster from a snapshot and the events after it, returns
+//! [`Decisions`] for the manager to carry out, and is told each [`Outcome`]. A pod with a chosen
+//! node is assumed to run there until its binding fails.
 //!
 //! Invariants:
-//! - it places no pod where the requests, assumed ones included, would exceed the node's allocatable resources;
-//! - equal snapshots, events, times and seeds give equal decisions: no decision depends on the order of a hash map;
+//! - it places no pod where the requests, assumed ones included, would exceed the node's
+//!   allocatable resources;
+//! - equal snapshots, events, times and seeds give equal decisions: no decision depends on the
+//!   order of a hash map;
 //! - a volume or device stays reserved until the cache has seen every write that was sent for it.
 
 mod cache;

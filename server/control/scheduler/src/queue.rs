@@ -1,5 +1,6 @@
-//! The scheduling queue. As in kube-scheduler a pod is active, in backoff after a failure, or unschedulable until an event
-//! could help. Unschedulable pods are kept by class, so that an event is judged once for all of them.
+//! The scheduling queue. As in kube-scheduler a pod is active, in backoff after a failure, or
+//! unschedulable until an event could help. Unschedulable pods are kept by class, so that an event
+//! is judged once for all of them.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use crate::plugins;
 const SECOND_US: i64 = 1_000_000;
 /// An unschedulable pod is tried again after this time even without an event, as in kube-scheduler.
 const UNSCHEDULABLE_LIMIT_US: i64 = 300 * SECOND_US;
-/// So many failures have no backoff when an event helps: a new pod often waits a moment for its claim or for its victims.
+/// So many failures have no backoff when an event helps: a new pod often waits a moment for its
+/// claim or for its victims.
 const PROMPT_RETRIES: u32 = 2;
 
 /// A pod in the queue.
@@ -71,7 +73,8 @@ pub struct PodQueueDepths {
 pub struct Queue {
     backoff_s: (i64, i64),
     pods: HashMap<PodKey, QueuedPod>,
-    /// Counts the failures of all pods. A pod that fails goes behind its equals, so that a backlog cannot starve later pods.
+    /// Counts the failures of all pods. A pod that fails goes behind its equals, so that a backlog
+    /// cannot starve later pods.
     turn: u64,
     active: BTreeSet<(plugins::priority_sort::QueueKey, PodKey)>,
     timers: BTreeSet<(i64, PodKey)>,
@@ -143,7 +146,8 @@ impl Queue {
         self.transition(&pod.key, |_| State::Gated(gating));
     }
 
-    /// Counts a failure. The pod waits for a hint of the rejecting plugins; without any, for its backoff.
+    /// Counts a failure. The pod waits for a hint of the rejecting plugins; without any, for its
+    /// backoff.
     pub fn fail(&mut self, pod: &Pod, rejecting: Option<PluginSet>, now_us: i64) {
         let (first_s, longest_s) = self.backoff_s;
         self.turn += 1;

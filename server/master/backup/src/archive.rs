@@ -1,7 +1,9 @@
-//! The files of a continuous backup at its target: base backups, and the segments that continue them.
+//! The files of a continuous backup at its target: base backups, and the segments that continue
+//! them.
 //!
-//! Their names begin with a *timeline*: the cluster's id and a random number. Within a timeline a revision always means the same
-//! state. A cluster that is restored, or starts empty under its old id, gets a new timeline, and leaves the old files alone.
+//! Their names begin with a *timeline*: the cluster's id and a random number. Within a timeline a
+//! revision always means the same state. A cluster that is restored, or starts empty under its old
+//! id, gets a new timeline, and leaves the old files alone.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +46,8 @@ impl StoredSegment {
         Some((parts.next()?, Self { revision, time_us, after, bytes: object.bytes }))
     }
 
-    /// Whether a base backup has all that is in it. Leases, revocations and files change without a revision.
+    /// Whether a base backup has all that is in it. Leases, revocations and files change without a
+    /// revision.
     pub(crate) fn is_before(&self, base: &StoredBackup) -> bool {
         // The time of a base backup is rounded up to a second.
         (self.revision, self.time_us) < (base.revision, base.taken_us() - 1_000_000)

@@ -175,7 +175,8 @@ impl Folder {
     }
 }
 
-/// A new root is private. Files and directories below it get its mode, because masters that share it may run as different users.
+/// A new root is private. Files and directories below it get its mode, because masters that share
+/// it may run as different users.
 fn create_directory(root: &Path, path: &Path) -> io::Result<()> {
     let missing: Vec<&Path> =
         path.ancestors().take_while(|it| *it != root && !it.exists()).collect();

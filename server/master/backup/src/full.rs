@@ -27,13 +27,15 @@ pub(crate) async fn write(
     target.put(&name, chunks).await?;
     let made = made.await.context("encoding the backup did not finish").flatten();
     let checked = check::check(target, &name, revision).await;
-    // An outage says nothing about the file. A refusal lasts, and each retry would leave another file.
+    // An outage says nothing about the file. A refusal lasts, and each retry would leave another
+    // file.
     if made.is_err()
         || checked
             .as_ref()
             .is_err_and(|error| TargetErrorKind::of(error) != TargetErrorKind::Unavailable)
     {
-        // A bad backup must not count. If it cannot be removed either, a restore finds out as this check did.
+        // A bad backup must not count. If it cannot be removed either, a restore finds out as this
+        // check did.
         let _ = target.remove(&name).await;
     }
     made.and(checked).with_context(|| format!("{name} was written, and failed its check"))

@@ -1,14 +1,17 @@
-//! Scheduled and continuous backups, to a directory or an S3-compatible store. Each file is read back and checked once it is written.
+//! Scheduled and continuous backups, to a directory or an S3-compatible store. Each file is read
+//! back and checked once it is written.
 //!
-//! Each location has one writer: a master writes to its own directory, and the leader to a shared location. A new writer goes on
-//! from the backups at the target, so a schedule survives failovers and restarts without state in the cluster.
+//! Each location has one writer: a master writes to its own directory, and the leader to a shared
+//! location. A new writer goes on from the backups at the target, so a schedule survives failovers
+//! and restarts without state in the cluster.
 //!
 //! Invariants:
 //! - a backup counts only when it was read back from the target to its end and found whole;
 //! - nothing is pruned unless a newer one counts, and the newest is never pruned;
 //! - backups of another timeline, and those that were saved by hand, are left alone;
 //! - no backup takes the space that the store needs;
-//! - a target that fails does no harm: it is tried again, and metrics, `trireme top` and the log say so.
+//! - a target that fails does no harm: it is tried again, and metrics, `trireme top` and the log
+//!   say so.
 
 mod archive;
 pub mod catalog;
@@ -59,7 +62,8 @@ pub use wall_clock::WallClock;
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "backups")]
 pub struct Args {
-    /// Where backups go: a directory, or `s3://bucket/prefix`. Of masters that share a location, one writes. [scope: cluster]
+    /// Where backups go: a directory, or `s3://bucket/prefix`. Of masters that share a location,
+    /// one writes. [scope: cluster]
     #[arg(long, value_name = "LOCATION", env = "TRIREME_BACKUP_TO")]
     backup_to: Option<Location>,
     /// Interval between backups: 30s, 15m, 6h, 1d. [scope: cluster]
@@ -72,11 +76,12 @@ pub struct Args {
     /// Delete backups that are older than this, except the newest. [scope: cluster]
     #[arg(long, value_name = "TIME", env = "TRIREME_BACKUP_KEEP_FOR", value_parser = api_duration::flag::period)]
     backup_keep_for: Option<Duration>,
-    /// Space for the continuous backup, which saves every change within seconds: 512Mi, 8Gi. 0 turns it off. [scope: cluster]
+    /// Space for the continuous backup, which saves every change within seconds: 512Mi, 8Gi. 0
+    /// turns it off. [scope: cluster]
     #[arg(long, value_name = "SIZE", env = "TRIREME_BACKUP_CONTINUOUS_SIZE", default_value = "2Gi", value_parser = size_bytes)]
     backup_continuous_size: u64,
-    /// Include secrets.key, encrypted with the passphrase in this file's first line. Otherwise keep a copy of it for restores.
-    /// [scope: cluster]
+    /// Include secrets.key, encrypted with the passphrase in this file's first line. Otherwise keep
+    /// a copy of it for restores. [scope: cluster]
     #[arg(long, value_name = "FILE", env = "TRIREME_BACKUP_PASSPHRASE_FILE")]
     backup_passphrase_file: Option<PathBuf>,
     /// Include the history of objects in backups. [scope: cluster]

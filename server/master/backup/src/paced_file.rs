@@ -1,11 +1,13 @@
 //! A file that reaches the disk piece by piece.
 //!
-//! Gigabytes that wait in the page cache for one final sync would delay the syncs of a Raft log on the same disk for seconds.
+//! Gigabytes that wait in the page cache for one final sync would delay the syncs of a Raft log on
+//! the same disk for seconds.
 
 use std::fs::File;
 use std::io::{self, Write};
 
-/// A disk of 100 MB/s writes this in a sixth of a second, and one whose syncs take half a second still takes 32 MB/s.
+/// A disk of 100 MB/s writes this in a sixth of a second, and one whose syncs take half a second
+/// still takes 32 MB/s.
 const UNSYNCED_BYTES_MAX: usize = 16 << 20;
 
 /// Syncs a file while it is written.

@@ -62,14 +62,16 @@ impl BackupContext {
             .context("reading the latest state")
     }
 
-    /// Returns the name of the cluster's timeline, after the target has its lineage. The first leader draws it.
+    /// Returns the name of the cluster's timeline, after the target has its lineage. The first
+    /// leader draws it.
     pub(crate) async fn register_timeline(&self) -> Result<String> {
         let _drawing = self.drawing.lock().await;
         let deadline = Instant::now() + STORE_LIMIT;
         let lineage = loop {
             let lineage =
                 self.read_latest().await?.cluster_metadata().lineage(&self.source.cluster);
-            // Masters that draw at once would each begin a timeline. But a leader without backups never draws one.
+            // Masters that draw at once would each begin a timeline. But a leader without backups
+            // never draws one.
             let awaits_leader = self.timeline().is_none() && !self.store.status().borrow().leads;
             if (lineage.is_some() && !awaits_leader) || Instant::now() > deadline {
                 break lineage.context("the cluster has no lineage yet")?;
@@ -99,8 +101,8 @@ impl BackupContext {
 
     /// Passes if the cluster may continue a timeline whose files reach `listed`.
     ///
-    /// A cluster that is behind its backups was rolled back, as to a snapshot of its disk. It uses their revisions again for other
-    /// changes, so it gets a new timeline.
+    /// A cluster that is behind its backups was rolled back, as to a snapshot of its disk. It uses
+    /// their revisions again for other changes, so it gets a new timeline.
     pub(crate) async fn check_rollback(&self, timeline: &str, listed: Revision) -> Result<()> {
         let is_current = || self.timeline().is_some_and(|it| it == timeline);
         if listed > self.store.snapshot().revision() {

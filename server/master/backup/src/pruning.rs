@@ -39,7 +39,8 @@ pub(crate) async fn verify_and_prune(
     Ok(())
 }
 
-/// Removes expired backups from the target and from `all`, whose last one is verified. A target may forbid that: backups go on.
+/// Removes expired backups from the target and from `all`, whose last one is verified. A target may
+/// forbid that: backups go on.
 pub(crate) async fn prune(
     context: &BackupContext,
     timeline: &str,

@@ -1,7 +1,8 @@
 //! What a restore needs besides objects: the files of a master, and the recovery key.
 //!
-//! Each backup holds the master's CA and settings, encrypted by `secrets.key`. The recovery key holds `secrets.key`, and the keys
-//! that a master may be unable to read: the upgrade key, and the CA's key where that is kept apart.
+//! Each backup holds the master's CA and settings, encrypted by `secrets.key`. The recovery key
+//! holds `secrets.key`, and the keys that a master may be unable to read: the upgrade key, and the
+//! CA's key where that is kept apart.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -20,7 +21,8 @@ pub const INSTALLATION: &str = "installation.json";
 const KEY_FILES: [&str; 3] = [SECRETS_KEY, "ca.crt", "ca.key"];
 /// The associated data of the encrypted files, so that they decrypt as nothing else.
 const PURPOSE: &[u8] = b"trireme cluster files";
-/// The most bytes taken from one directory, smallest files first. Keys and settings need a few thousand.
+/// The most bytes taken from one directory, smallest files first. Keys and settings need a few
+/// thousand.
 const DIRECTORY_BYTES_MAX: u64 = 1 << 20;
 /// A master's own files, which a restored one makes again, by the part of the name before the dot.
 const OWN_STEMS: [&str; 5] = ["admin", "apiserver", "joining", "kubeconfig", "peer"];
@@ -61,7 +63,8 @@ impl ClusterFiles {
         KEY_FILES.iter().all(|name| self.tls.get(*name) == other.tls.get(*name))
     }
 
-    /// Parses the JSON form; `None` when it is something else, or a name leads out of its directory.
+    /// Parses the JSON form; `None` when it is something else, or a name leads out of its
+    /// directory.
     pub fn parse(json: &[u8]) -> Option<Self> {
         let files: Self = api_json::from_slice(json).ok()?;
         let is_plain =
@@ -71,7 +74,8 @@ impl ClusterFiles {
 
     /// Encrypts them: the key's id (4 bytes, little-endian), the nonce, and the ciphertext.
     ///
-    /// They hold the whole keyring, so the newest key encrypts them, even before it is promoted. An older one would reveal it.
+    /// They hold the whole keyring, so the newest key encrypts them, even before it is promoted. An
+    /// older one would reveal it.
     pub(crate) fn encrypt(&self, keyring: &Keyring) -> Bytes {
         let json = api_json::to_vec(self).expect("maps of strings are JSON");
         let Payload::Sealed { key_id, nonce, ciphertext, .. } =

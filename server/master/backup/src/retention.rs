@@ -14,8 +14,8 @@ pub struct Retention {
 }
 
 impl Retention {
-    /// The backups that expire at `now_s`, seconds since 1970, or exceed `bytes_max`. `all` are those of one timeline, in the
-    /// catalog's order. The last one never expires.
+    /// The backups that expire at `now_s`, seconds since 1970, or exceed `bytes_max`. `all` are
+    /// those of one timeline, in the catalog's order. The last one never expires.
     pub(crate) fn expired(
         &self,
         all: &[StoredBackup],

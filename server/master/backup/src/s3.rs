@@ -1,8 +1,10 @@
-//! The backup target in a bucket of an S3-compatible store. `rusty_s3` signs requests and parses answers.
+//! The backup target in a bucket of an S3-compatible store. `rusty_s3` signs requests and parses
+//! answers.
 //!
-//! A store may be slow, busy or away for a while: requests that fail for a reason that may pass are sent again, each part of a large
-//! backup by itself, and a download goes on where it broke off. Uploads carry the MD5 of their body: the one checksum that every
-//! store knows, and that buckets with object lock ask for.
+//! A store may be slow, busy or away for a while: requests that fail for a reason that may pass are
+//! sent again, each part of a large backup by itself, and a download goes on where it broke off.
+//! Uploads carry the MD5 of their body: the one checksum that every store knows, and that buckets
+//! with object lock ask for.
 
 mod credentials;
 #[cfg(test)]
@@ -41,10 +43,12 @@ use crate::transfer::{CHUNKS_AHEAD, DownloadChunks, StoredObject, UploadChunks};
 
 /// How long a signed request is good for: clocks differ a little.
 const SIGNED_FOR: Duration = Duration::from_secs(900);
-/// The size of a part. A smaller backup goes in one request. S3 takes 10,000 parts, so a backup of 160 GB.
+/// The size of a part. A smaller backup goes in one request. S3 takes 10,000 parts, so a backup of
+/// 160 GB.
 const PART_BYTES: usize = 16 << 20;
 const PARTS_MAX: usize = 10_000;
-/// From the last piece of an upload to the answer. The system still holds some 4 MB then, which leave at 32 KB/s within this.
+/// From the last piece of an upload to the answer. The system still holds some 4 MB then, which
+/// leave at 32 KB/s within this.
 const UPLOADED_LIMIT: Duration = Duration::from_secs(180);
 /// How long completing an upload may take: S3 needs several minutes.
 const COMPLETE_LIMIT: Duration = Duration::from_secs(900);
@@ -60,13 +64,15 @@ pub struct S3Args {
     /// Address of an S3-compatible store, http(s)://host:port. [default: Amazon's] [scope: cluster]
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
     s3_endpoint: Option<String>,
-    /// S3 region. Credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. [scope: cluster]
+    /// S3 region. Credentials come from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and
+    /// AWS_SESSION_TOKEN. [scope: cluster]
     #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
     s3_region: String,
     /// CA bundle for the S3 endpoint. [default: the system's] [scope: cluster]
     #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]
     s3_ca: Option<PathBuf>,
-    /// Address of EC2's instance metadata service, to use the machine's role when there are no keys. [scope: cluster]
+    /// Address of EC2's instance metadata service, to use the machine's role when there are no
+    /// keys. [scope: cluster]
     #[arg(long, value_name = "URL", env = "AWS_EC2_METADATA_SERVICE_ENDPOINT")]
     s3_metadata_endpoint: Option<String>,
 }
@@ -79,7 +85,8 @@ pub struct Bucket {
     credentials: CredentialSource,
     web: HttpClient,
     settings: Settings,
-    /// Whether the store has answered any request. Until then a failure is more likely a wrong address than an outage.
+    /// Whether the store has answered any request. Until then a failure is more likely a wrong
+    /// address than an outage.
     has_answered: Arc<AtomicBool>,
 }
 
@@ -122,7 +129,8 @@ impl Settings {
 impl Bucket {
     pub(super) fn new(name: &str, prefix: &str, args: &S3Args) -> Result<Self> {
         let credentials = CredentialSource::from_environment(args.s3_metadata_endpoint.as_deref())?;
-        // Amazon wants the bucket in the host's name; others seldom have names for their buckets, nor has TLS for dots.
+        // Amazon wants the bucket in the host's name; others seldom have names for their buckets,
+        // nor has TLS for dots.
         let (endpoint, style) = match &args.s3_endpoint {
             Some(url) => (url.clone(), UrlStyle::Path),
             None if name.contains('.') => {
@@ -146,7 +154,8 @@ impl Bucket {
         })
     }
 
-    /// Reads outlast an outage of a store that is known to exist, because a restore needs thousands of them to succeed.
+    /// Reads outlast an outage of a store that is known to exist, because a restore needs thousands
+    /// of them to succeed.
     async fn retry_read<T, F: Future<Output = Result<T, RequestError>>>(
         &self,
         patient: RetryPolicy,
@@ -230,7 +239,8 @@ impl Bucket {
                     .abort_multipart_upload(Some(keys), &key, upload.upload_id())
                     .sign(SIGNED_FOR)
             };
-            // If that fails, too, the store's lifecycle rule for incomplete uploads removes the parts.
+            // If that fails, too, the store's lifecycle rule for incomplete uploads removes the
+            // parts.
             let _ = retry(self.settings.question, || self.ask(Method::DELETE, &abort)).await;
         }
         sent
@@ -284,7 +294,8 @@ impl Bucket {
         let answer = self.send(request, limits).await?;
         let status = answer.status();
         let answer = api_http::body_within(answer, limits.answer).await?;
-        // The store answers before the object is complete: blanks come first, and an error may follow a status of success.
+        // The store answers before the object is complete: blanks come first, and an error may
+        // follow a status of success.
         let answer = String::from_utf8_lossy(&answer);
         let parsed = CompleteMultipartUploadResponse::parse(&in_amazon_namespace(answer.trim()));
         parsed.map(drop).map_err(|_| RequestError::answered(status, &answer))
@@ -324,7 +335,8 @@ impl Bucket {
         Ok(response)
     }
 
-    /// Sends the pieces of an object to the reader. A download that breaks off goes on over another connection, or ends in an error.
+    /// Sends the pieces of an object to the reader. A download that breaks off goes on over another
+    /// connection, or ends in an error.
     async fn forward(
         self,
         key: String,
@@ -370,7 +382,8 @@ impl Bucket {
         let sign =
             |keys: &Credentials| self.bucket.delete_object(Some(keys), &key).sign(SIGNED_FOR);
         match retry(self.settings.question, || self.ask(Method::DELETE, &sign)).await {
-            // Amazon's store reports success for an object that is gone already, and Google's does not.
+            // Amazon's store reports success for an object that is gone already, and Google's does
+            // not.
             Err(error) if TargetErrorKind::of(&error) == TargetErrorKind::Missing => Ok(()),
             outcome => outcome.map(drop),
         }
@@ -428,7 +441,8 @@ impl Part {
     }
 }
 
-/// Cuts chunks into parts. Cloudflare R2 refuses an upload unless all parts but the last have one length.
+/// Cuts chunks into parts. Cloudflare R2 refuses an upload unless all parts but the last have one
+/// length.
 struct Parts {
     chunks: UploadChunks,
     /// What the last part has left of its last chunk.

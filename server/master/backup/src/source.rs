@@ -24,8 +24,8 @@ pub struct BackupSource {
 }
 
 impl BackupSource {
-    /// Makes a backup of a snapshot that was taken at `taken_s`, seconds since 1970. The keys of Secrets are in it when there is a
-    /// passphrase to wrap them, which takes a third of a second.
+    /// Makes a backup of a snapshot that was taken at `taken_s`, seconds since 1970. The keys of
+    /// Secrets are in it when there is a passphrase to wrap them, which takes a third of a second.
     ///
     /// # Errors
     /// When the keys cannot be wrapped.

@@ -42,18 +42,21 @@ impl Space {
         Self { spare_bytes: disk.free_bytes.saturating_sub(kept_free), is_shared_with_store }
     }
 
-    /// The limit for the continuous backup, which takes `used_bytes` already: a quarter of what it could have.
+    /// The limit for the continuous backup, which takes `used_bytes` already: a quarter of what it
+    /// could have.
     pub(crate) fn for_continuous(self, used_bytes: u64) -> u64 {
         self.spare_bytes.saturating_add(used_bytes) / 4
     }
 
-    /// The limit for scheduled backups. They leave a quarter to the continuous backup, and another to a store on that disk.
+    /// The limit for scheduled backups. They leave a quarter to the continuous backup, and another
+    /// to a store on that disk.
     pub(crate) fn for_scheduled(self, used_bytes: u64) -> u64 {
         self.spare_bytes.saturating_add(used_bytes) / 4
             * if self.is_shared_with_store { 2 } else { 3 }
     }
 
-    /// The largest file that may be written. Beside the store there must be room for a scheduled and a base backup at once.
+    /// The largest file that may be written. Beside the store there must be room for a scheduled
+    /// and a base backup at once.
     pub(crate) fn for_file(self) -> u64 {
         if self.is_shared_with_store { self.spare_bytes / 2 } else { self.spare_bytes }
     }

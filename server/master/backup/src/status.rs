@@ -15,7 +15,8 @@ use tokio::time::Instant;
 
 use crate::name::StoredBackup;
 
-/// Reports call the continuous backup failing from this lag on: it is above that of a failover with a few retries.
+/// Reports call the continuous backup failing from this lag on: it is above that of a failover with
+/// a few retries.
 const FAILING_LAG_S: u64 = 60;
 
 /// What can fail, and recover, by itself.
@@ -38,7 +39,8 @@ struct Progress {
     made: u64,
     failed: u64,
     took: Duration,
-    /// All changes before this time are backed up; `None` unless this master makes the continuous backup.
+    /// All changes before this time are backed up; `None` unless this master makes the continuous
+    /// backup.
     complete_at: Option<Instant>,
     /// The same by the wall clock, in seconds since 1970; 0 until this master has saved a segment.
     complete_s: u64,
@@ -83,11 +85,14 @@ pub struct BackupReport {
     pub kept: usize,
     /// Why the last attempt failed, or the current one is delayed; empty otherwise.
     pub failing: String,
-    /// On the writer: the location restores all changes up to this time, in seconds since 1970; 0: none is known.
+    /// On the writer: the location restores all changes up to this time, in seconds since 1970; 0:
+    /// none is known.
     pub restorable_s: u64,
-    /// Whether this master has yet to finish its first probe of the location, or as the writer its first continuous backup.
+    /// Whether this master has yet to finish its first probe of the location, or as the writer its
+    /// first continuous backup.
     pub is_starting: bool,
-    /// The name of the master that writes to this location; empty if none is known to. 0.4.0 and earlier do not report it.
+    /// The name of the master that writes to this location; empty if none is known to. 0.4.0 and
+    /// earlier do not report it.
     pub writer: Option<String>,
 }
 

@@ -64,7 +64,8 @@ impl BackupTarget {
         }
     }
 
-    /// Makes a bucket's error known within seconds, where a transfer would be retried for ten minutes.
+    /// Makes a bucket's error known within seconds, where a transfer would be retried for ten
+    /// minutes.
     pub(super) fn with_few_retries(mut self) -> Self {
         if let Self::S3(bucket) = &mut self {
             bucket.limit_retries();

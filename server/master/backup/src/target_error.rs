@@ -1,4 +1,5 @@
-//! The kinds of errors of a backup target. Callers act on the kind: an outage, for example, says nothing about a stored file.
+//! The kinds of errors of a backup target. Callers act on the kind: an outage, for example, says
+//! nothing about a stored file.
 
 use std::error::Error;
 use std::io::{self, ErrorKind};
@@ -8,10 +9,11 @@ use rustix::io::Errno;
 /// Why an operation on a backup target failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TargetErrorKind {
-    /// The target is unreachable or busy, or the cause is unknown. The same request may succeed later.
+    /// The target is unreachable or busy, or the cause is unknown. The same request may succeed
+    /// later.
     Unavailable,
-    /// The target declines until somebody intervenes: wrong keys, no permission, no such bucket, no space, an archived object,
-    /// a bad sector.
+    /// The target declines until somebody intervenes: wrong keys, no permission, no such bucket, no
+    /// space, an archived object, a bad sector.
     Refused,
     /// The target answers, and does not have the file.
     Missing,
@@ -28,7 +30,8 @@ pub(crate) struct TargetError {
 }
 
 impl TargetErrorKind {
-    /// The kind of an error from a target, or from parsing its download, whatever context was added since.
+    /// The kind of an error from a target, or from parsing its download, whatever context was added
+    /// since.
     pub fn of(error: &anyhow::Error) -> Self {
         error.chain().find_map(Self::of_cause).unwrap_or(Self::Unavailable)
     }
@@ -53,7 +56,8 @@ impl TargetErrorKind {
         match Errno::from_io_error(error) {
             // File systems report failed checksums with these.
             Some(Errno::BADMSG | Errno::UCLEAN) => return Self::Damaged,
-            // A bad sector, which no retry cures. But the file may be sound: a network file system reports outages like this.
+            // A bad sector, which no retry cures. But the file may be sound: a network file system
+            // reports outages like this.
             Some(Errno::IO) => return Self::Refused,
             _ => {}
         }

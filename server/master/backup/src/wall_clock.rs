@@ -1,4 +1,5 @@
-//! The wall clock of backups. It gives files their times, and tells how far it was set since the master started.
+//! The wall clock of backups. It gives files their times, and tells how far it was set since the
+//! master started.
 
 use std::sync::Arc;
 
@@ -31,7 +32,8 @@ impl WallClock {
         self.started_us + i64::try_from(self.started.elapsed().as_micros()).unwrap_or_default()
     }
 
-    /// The time against which backups expire. It ignores steps forward, which would expire all of them at once.
+    /// The time against which backups expire. It ignores steps forward, which would expire all of
+    /// them at once.
     pub(crate) fn expiry_s(&self) -> u64 {
         self.now_us().min(self.unstepped_us()).unsigned_abs() / 1_000_000
     }

@@ -1,7 +1,8 @@
 //! Alarms and the quota.
 //!
-//! The store's own refusals (a full disk, the memory budget, diverged states) show as alarms that clear themselves. An alarm that a
-//! client or the quota raises stays until it is disarmed, and stops only writes of etcd's API. It takes no revision.
+//! The store's own refusals (a full disk, the memory budget, diverged states) show as alarms that
+//! clear themselves. An alarm that a client or the quota raises stays until it is disarmed, and
+//! stops only writes of etcd's API. It takes no revision.
 
 use std::time::{Duration, Instant};
 
@@ -16,10 +17,12 @@ use crate::status::Status;
 
 /// The size of etcd's empty database. Tools divide by the size, so it is never 0.
 const EMPTY_BYTES: u64 = 20 << 10;
-/// How long a list of alarms waits for a quorum, before this member's own state answers: some round trips.
+/// How long a list of alarms waits for a quorum, before this member's own state answers: some round
+/// trips.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The alarm that is raised while writes are refused. This member reports it, also for another member's disk.
+/// The alarm that is raised while writes are refused. This member reports it, also for another
+/// member's disk.
 fn automatic_alarms(status: &StoreStatus, memory: Option<MemoryUsage>) -> Vec<pb::AlarmMember> {
     let kind = |refusal: &WriteRefusal| match refusal.reason {
         RefusalReason::NoSpace => pb::AlarmType::Nospace,
@@ -139,7 +142,8 @@ impl EtcdApi {
         Err(Status::NO_SPACE)
     }
 
-    /// The size that [`Self::quota_bytes`] limits: the live keys, and with a quota also their history.
+    /// The size that [`Self::quota_bytes`] limits: the live keys, and with a quota also their
+    /// history.
     pub(crate) fn database_bytes(&self) -> u64 {
         self.history_size.compact(self.store.snapshot().compacted());
         self.counted_bytes()

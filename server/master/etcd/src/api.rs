@@ -22,10 +22,12 @@ use crate::settings::Settings;
 use crate::status::{Code, Status};
 use crate::watch::WatchHub;
 
-/// The timeout of a request without one, and the longest: as etcd's default, which covers an election.
+/// The timeout of a request without one, and the longest: as etcd's default, which covers an
+/// election.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The same for reads and writes of keys while the member has a quorum: large values on a slow link delay them, and do not fail them.
+/// The same for reads and writes of keys while the member has a quorum: large values on a slow link
+/// delay them, and do not fail them.
 pub(crate) const KV_TIMEOUT: Duration = Duration::from_secs(30);
 
 tokio::task_local! {
@@ -72,7 +74,8 @@ pub struct EtcdApi {
 }
 
 impl EtcdApi {
-    /// An API over a store. It spawns a task on the current runtime that follows the store's events for watches.
+    /// An API over a store. It spawns a task on the current runtime that follows the store's events
+    /// for watches.
     pub fn new(options: Options) -> Arc<Self> {
         let cluster_id = options
             .settings

@@ -1,4 +1,5 @@
-//! A cached flag of the replicated state. A snapshot for every call would slow down writes, which copy the state that a reader holds.
+//! A cached flag of the replicated state. A snapshot for every call would slow down writes, which
+//! copy the state that a reader holds.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;

@@ -129,7 +129,8 @@ impl EtcdApi {
     }
 }
 
-/// host:port of a member's peer URL, or its path if the cluster uses Unix sockets. Only one URL is supported.
+/// host:port of a member's peer URL, or its path if the cluster uses Unix sockets. Only one URL is
+/// supported.
 fn peer_address(urls: &[String], scheme: &str) -> Result<String, Status> {
     let [url] = urls else { return Err(Status::MEMBER_BAD_URLS) };
     if scheme.starts_with("unix") {

@@ -30,7 +30,8 @@ const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 pub(crate) const TXN: &str = "/etcdserverpb.KV/Txn";
 
-/// The copies of a long message: in the command, in the log entry, and on the way to another member.
+/// The copies of a long message: in the command, in the log entry, and on the way to another
+/// member.
 const MESSAGE_COPIES: usize = 3;
 
 fn error_response(is_grpc: bool, status: &Status) -> Response<Body> {
@@ -38,7 +39,8 @@ fn error_response(is_grpc: bool, status: &Status) -> Response<Body> {
 }
 
 impl EtcdApi {
-    /// Answers a request: gRPC by its content type, the JSON gateway or an HTTP endpoint by its path.
+    /// Answers a request: gRPC by its content type, the JSON gateway or an HTTP endpoint by its
+    /// path.
     pub async fn call<B>(self: Arc<Self>, request: Request<B>) -> Response<Body>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
@@ -83,7 +85,8 @@ impl EtcdApi {
         }
     }
 
-    /// Answers a gRPC call whose permissions are checked. Streams check each of their requests themselves.
+    /// Answers a gRPC call whose permissions are checked. Streams check each of their requests
+    /// themselves.
     pub(crate) async fn dispatch<B>(self: Arc<Self>, parts: Parts, body: B) -> Response<Body>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
@@ -131,8 +134,9 @@ impl EtcdApi {
         }))
     }
 
-    /// What a call must await while this member catches up after its start, before its caller is known: in an old state, authentication
-    /// may be off and a certificate not revoked. It ends with a refusal when that takes too long.
+    /// What a call must await while this member catches up after its start, before its caller is
+    /// known: in an old state, authentication may be off and a certificate not revoked. It ends
+    /// with a refusal when that takes too long.
     pub fn hold<B>(
         self: &Arc<Self>,
         request: &Request<B>,
@@ -402,8 +406,8 @@ impl EtcdApi {
     }
 }
 
-/// The error of a lock or an election. In etcd these services are clients of the others, and pass on their errors without the
-/// code.
+/// The error of a lock or an election. In etcd these services are clients of the others, and pass
+/// on their errors without the code.
 fn client_error(status: Status) -> Status {
     match status.code {
         Code::InvalidArgument | Code::NotFound | Code::FailedPrecondition => {

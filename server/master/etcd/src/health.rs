@@ -12,7 +12,8 @@ use crate::EtcdApi;
 use crate::grpc::{self, FrameStream};
 use crate::status::Status;
 
-/// `grpc.health.v1.HealthCheckRequest`. The name of the service makes no difference: all depend on the member.
+/// `grpc.health.v1.HealthCheckRequest`. The name of the service makes no difference: all depend on
+/// the member.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct HealthCheckRequest {
     #[prost(string, tag = "1")]

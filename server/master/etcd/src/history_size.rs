@@ -1,4 +1,5 @@
-//! The size of the uncompacted history, for the quota. It is summed from the store's events, and only if there is a quota.
+//! The size of the uncompacted history, for the quota. It is summed from the store's events, and
+//! only if there is a quota.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Weak};
@@ -8,7 +9,8 @@ use raft_state::Revision;
 use raft_state::store::memory_budget::entry_bytes;
 use raft_state::store::{Store, WatchError};
 
-/// A quota's worth of history is counted in so many spans, which bounds the memory and the error after a compaction.
+/// A quota's worth of history is counted in so many spans, which bounds the memory and the error
+/// after a compaction.
 const SPANS: u64 = 4096;
 /// The approximate number of events read at once.
 const EVENTS_MAX: usize = 1024;

@@ -124,7 +124,8 @@ impl EtcdApi {
         }
     }
 
-    /// The metrics that etcd's dashboards and `etcdctl check` read. All of Trireme's metrics are on its API port.
+    /// The metrics that etcd's dashboards and `etcdctl check` read. All of Trireme's metrics are on
+    /// its API port.
     fn metrics(&self) -> String {
         let status = self.store_status().borrow().clone();
         let state = self.store.snapshot();

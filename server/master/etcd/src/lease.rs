@@ -22,9 +22,11 @@ use crate::status::{Code, Status};
 
 /// The longest time to live: etcd's.
 pub(crate) const TTL_MAX_S: i64 = 9_000_000_000;
-/// The shortest time to live, to which lower ones are raised: that of etcd with its default election timeout.
+/// The shortest time to live, to which lower ones are raised: that of etcd with its default
+/// election timeout.
 pub(crate) const TTL_MIN_S: i64 = 2;
-/// The most renewals in one request to the leader: enough for all that arrive together, with a bounded size.
+/// The most renewals in one request to the leader: enough for all that arrive together, with a
+/// bounded size.
 const RENEWALS_MAX: usize = 4096;
 
 impl EtcdApi {
@@ -71,7 +73,8 @@ impl EtcdApi {
         }
     }
 
-    /// Returns the TTL to answer with. The leader counts from its own apply, which may have been long before this member's.
+    /// Returns the TTL to answer with. The leader counts from its own apply, which may have been
+    /// long before this member's.
     async fn renew_late_grant(&self, id: i64, deadline: Instant) -> Result<i64, Status> {
         let times = self.store.lease_keep_alive(vec![id], deadline).await;
         // A timeout tells the client that the grant may have been applied.
@@ -137,8 +140,8 @@ impl EtcdApi {
         })
     }
 
-    /// Answers renewals until the client ends the stream. Those that arrive together share one request to the leader, and one
-    /// response frame.
+    /// Answers renewals until the client ends the stream. Those that arrive together share one
+    /// request to the leader, and one response frame.
     pub(crate) fn lease_keep_alive<B>(
         self: &Arc<Self>,
         body: B,
@@ -225,7 +228,8 @@ async fn renew(
         let access = api.access(&caller, &state)?;
         ids.iter().try_for_each(|id| access.lease(*id, &state, Type::Write))?;
     }
-    // The header is older than the renewal: a lease must not seem to be renewed at the revision of its end or later.
+    // The header is older than the renewal: a lease must not seem to be renewed at the revision of
+    // its end or later.
     let header = api.current_header();
     let times = match api.store.lease_keep_alive(ids.clone(), deadline(None)).await {
         Ok(times) => times,

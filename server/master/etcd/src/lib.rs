@@ -1,15 +1,18 @@
-//! The etcd v3 API over a replicated store: for etcdctl, etcd's client libraries and kube-apiserver.
+//! The etcd v3 API over a replicated store: for etcdctl, etcd's client libraries and
+//! kube-apiserver.
 //!
-//! [`EtcdApi::call`] takes an HTTP request (gRPC, JSON or one of etcd's plain HTTP endpoints) and returns the response;
-//! sockets and TLS are up to the caller. The module [`grpc`] is a small implementation of gRPC, without allocations per call
-//! that a framework would need (`docs/decisions/api/etcd-api-without-tonic.md`).
+//! [`EtcdApi::call`] takes an HTTP request (gRPC, JSON or one of etcd's plain HTTP endpoints) and
+//! returns the response; sockets and TLS are up to the caller. The module [`grpc`] is a small
+//! implementation of gRPC, without allocations per call that a framework would need
+//! (`docs/decisions/api/etcd-api-without-tonic.md`).
 //!
 //! Invariants:
-//! - error codes and messages are etcd's ([`status`]), so that clients handle them as they do etcd's;
-//! - keys and values are opaque; keys in the read-only range of a full master can be read as they are stored (JSON with
-//!   its resourceVersion) but not written here;
-//! - a watch is ordered, unique, without gaps, and never split within a revision; a slow reader costs a bounded amount of
-//!   memory and slows down nobody else;
+//! - error codes and messages are etcd's ([`status`]), so that clients handle them as they do
+//!   etcd's;
+//! - keys and values are opaque; keys in the read-only range of a full master can be read as they
+//!   are stored (JSON with its resourceVersion) but not written here;
+//! - a watch is ordered, unique, without gaps, and never split within a revision; a slow reader
+//!   costs a bounded amount of memory and slows down nobody else;
 //! - a progress notification is sent after every event up to its revision.
 
 mod alarms;
@@ -47,7 +50,8 @@ pub use replay::{ReplayError, check_replay, replay};
 pub use settings::{JwtKeys, Settings};
 pub use status::{Code, Status};
 
-/// The version of etcd's API, in the responses of `Status` and `/version`: clients choose features by it.
+/// The version of etcd's API, in the responses of `Status` and `/version`: clients choose features
+/// by it.
 pub const API_VERSION: &str = "3.7.3";
 /// The version of the cluster and of its storage, in the same responses.
 pub const CLUSTER_VERSION: &str = "3.7.0";

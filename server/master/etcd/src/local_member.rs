@@ -13,13 +13,15 @@ pub trait LocalMember: Send + Sync + 'static {
     /// Writes the metrics of Raft, the disk and the process.
     fn write_metrics(&self, _page: &mut MetricsPage) {}
 
-    /// Transfers the leadership to another voter, and waits until it leads. Called on the leader only.
+    /// Transfers the leadership to another voter, and waits until it leads. Called on the leader
+    /// only.
     ///
     /// # Errors
     /// When that member does not lead by the deadline.
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>>;
 
-    /// Whether all members' builds support what this one does: leases with negative ids, and authentication.
+    /// Whether all members' builds support what this one does: leases with negative ids, and
+    /// authentication.
     fn is_upgraded(&self) -> BoxFuture<'_, bool> {
         Box::pin(async { true })
     }

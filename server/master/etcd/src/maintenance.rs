@@ -1,4 +1,5 @@
-//! The service `etcdserverpb.Maintenance`, without snapshots and alarms: status, hashes, leadership.
+//! The service `etcdserverpb.Maintenance`, without snapshots and alarms: status, hashes,
+//! leadership.
 
 use std::time::Instant;
 
@@ -51,7 +52,8 @@ impl EtcdApi {
         }
     }
 
-    /// A hash of the keyspace at a revision: equal on all members, also after different compactions.
+    /// A hash of the keyspace at a revision: equal on all members, also after different
+    /// compactions.
     pub(crate) async fn hash_kv(
         &self,
         request: pb::HashKvRequest,
@@ -110,7 +112,8 @@ impl EtcdApi {
     }
 }
 
-/// The hash of all live versions, independent of their order. It runs on a blocking thread: a large keyspace takes long.
+/// The hash of all live versions, independent of their order. It runs on a blocking thread: a large
+/// keyspace takes long.
 async fn keyspace_hash(state: Snapshot) -> Result<u32, Status> {
     let everything = KeyRange::prefix(bytes::Bytes::new());
     let sum = move || {

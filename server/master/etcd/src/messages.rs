@@ -1,4 +1,5 @@
-//! Conversions of the store's entries and numbers to etcd's messages. Keys and values are encoded from the entries, without a copy.
+//! Conversions of the store's entries and numbers to etcd's messages. Keys and values are encoded
+//! from the entries, without a copy.
 
 use bytes::BufMut;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};

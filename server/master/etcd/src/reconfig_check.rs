@@ -1,6 +1,7 @@
 //! etcd's strict reconfiguration check: a change of members must leave a quorum of healthy voters.
 //!
-//! The store never gives up its quorum anyway. Operators and their tools rely on this earlier refusal, and retry on its error.
+//! The store never gives up its quorum anyway. Operators and their tools rely on this earlier
+//! refusal, and retry on its error.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -70,7 +71,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_change_must_leave_a_healthy_quorum() {
         let status = watch::Sender::new(StoreStatus { ready: true, ..StoreStatus::default() });
-        // The change, the voters, how many of the first are alive, and whether it is permitted after 4 and after 8 seconds.
+        // The change, the voters, how many of the first are alive, and whether it is permitted
+        // after 4 and after 8 seconds.
         for (change, count, alive, expected) in [
             (Change::Add, 1, 1, [true, true]),
             (Change::Add, 2, 2, [false, true]),

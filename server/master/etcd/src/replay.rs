@@ -1,6 +1,8 @@
-//! The replay of etcd's log: applies the entries that a stopped etcd had not yet written to its database.
+//! The replay of etcd's log: applies the entries that a stopped etcd had not yet written to its
+//! database.
 //!
-//! An entry whose outcome in etcd is not certain is an error, never a guess. Source: etcd's `raft_internal.proto`.
+//! An entry whose outcome in etcd is not certain is an error, never a guess. Source: etcd's
+//! `raft_internal.proto`.
 
 use std::sync::Arc;
 
@@ -53,7 +55,8 @@ struct Header {
     auth_revision: u64,
 }
 
-/// Applies log entries to the state of a database, and returns the new versions. Equal inputs give equal results.
+/// Applies log entries to the state of a database, and returns the new versions. Equal inputs give
+/// equal results.
 ///
 /// # Errors
 /// [`ReplayError`].

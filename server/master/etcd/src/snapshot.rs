@@ -1,5 +1,5 @@
-//! The snapshot of the Maintenance service: a bbolt file, as `etcdctl snapshot save` and `etcdutl snapshot restore` expect
-//! it.
+//! The snapshot of the Maintenance service: a bbolt file, as `etcdctl snapshot save` and
+//! `etcdutl snapshot restore` expect it.
 
 use std::task::{Context, Poll, ready};
 use std::time::Instant;
@@ -14,13 +14,15 @@ use crate::grpc::{self, FrameStream};
 use crate::status::{Code, Status};
 use crate::{CLUSTER_VERSION, EtcdApi};
 
-/// Chunks that are made before the client reads them: enough to keep a connection busy, with a bounded memory.
+/// Chunks that are made before the client reads them: enough to keep a connection busy, with a
+/// bounded memory.
 const CHUNKS_AHEAD: usize = 2;
 /// The room for those chunks, if each has a large value.
 const AHEAD_BYTES: usize = 2 << 20;
 
 impl EtcdApi {
-    /// A snapshot of this member's state. As in etcd it needs no quorum, so that a last surviving member can be saved.
+    /// A snapshot of this member's state. As in etcd it needs no quorum, so that a last surviving
+    /// member can be saved.
     pub(crate) async fn snapshot(&self, deadline: Instant) -> Result<Box<dyn FrameStream>, Status> {
         let room = self.account().reserve(Stage::Data, AHEAD_BYTES, deadline).await?;
         let state = self.store.snapshot();

@@ -140,8 +140,8 @@ impl From<panic_boundary::Panic> for Status {
     }
 }
 
-/// etcd returns the same errors for a write that was not applied and for one with an unknown outcome, and its clients retry
-/// neither: they retry a write only when there was no connection.
+/// etcd returns the same errors for a write that was not applied and for one with an unknown
+/// outcome, and its clients retry neither: they retry a write only when there was no connection.
 impl From<ProposeError> for Status {
     fn from(error: ProposeError) -> Self {
         match error {

@@ -18,7 +18,8 @@ use crate::origin::Origin;
 /// The user, and the field manager.
 const NAME: &str = "trireme-manifests";
 
-/// The annotation of applied objects. No other is deleted, whatever somebody has written into an inventory.
+/// The annotation of applied objects. No other is deleted, whatever somebody has written into an
+/// inventory.
 pub const MARK: &str = "trireme.io/from-manifests";
 
 /// An object that was applied.

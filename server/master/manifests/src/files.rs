@@ -39,7 +39,8 @@ fn add_files(
         }
         let found = fs::metadata(entry.path());
         if found.as_ref().is_ok_and(fs::Metadata::is_dir) {
-            // An unreadable directory counts as an unreadable file: it is reported, and nothing is deleted.
+            // An unreadable directory counts as an unreadable file: it is reported, and nothing is
+            // deleted.
             if add_files(root, &path, visited, listing).is_err() {
                 listing.insert(path, None);
             }
@@ -87,7 +88,8 @@ fn objects(file: &[u8]) -> Result<Vec<Value>> {
     Ok(objects)
 }
 
-/// Splits at lines of `---`, as kubectl does. Each document comes with the number of its first line.
+/// Splits at lines of `---`, as kubectl does. Each document comes with the number of its first
+/// line.
 fn documents(text: &str) -> Vec<(usize, String)> {
     let mut documents = vec![(1, String::new())];
     for (index, line) in text.split_inclusive('\n').enumerate() {

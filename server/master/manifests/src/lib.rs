@@ -1,7 +1,9 @@
-//! The directory of manifests: a master applies the objects in its files, keeps them so, and prunes those that are in none.
+//! The directory of manifests: a master applies the objects in its files, keeps them so, and prunes
+//! those that are in none.
 //!
-//! Each master has an inventory of what it has applied, a ConfigMap in `kube-system`. Nothing is deleted while a file cannot be
-//! read or applied, while the directory is missing, or while another master's inventory has the object.
+//! Each master has an inventory of what it has applied, a ConfigMap in `kube-system`. Nothing is
+//! deleted while a file cannot be read or applied, while the directory is missing, or while another
+//! master's inventory has the object.
 
 mod client;
 mod files;
@@ -32,14 +34,16 @@ const SLOW_READ: Duration = Duration::from_secs(30);
 const INVENTORIES: &str =
     "/api/v1/namespaces/kube-system/configmaps?labelSelector=trireme.io/manifests";
 
-/// When each object that is in no file is to be pruned, by uid. A round with errors starts the delays again.
+/// When each object that is in no file is to be pruned, by uid. A round with errors starts the
+/// delays again.
 type Missing = BTreeMap<String, Instant>;
 
 /// The master that applies.
 pub struct Master {
     /// Its name.
     pub name: String,
-    /// Tells it from an earlier machine of that name, whose objects are not deleted for being in none of this one's files.
+    /// Tells it from an earlier machine of that name, whose objects are not deleted for being in
+    /// none of this one's files.
     pub birth: String,
     /// Gives the names of all members. The inventory of a removed one keeps no object.
     pub members: Box<dyn Fn() -> Vec<String> + Send + Sync>,
@@ -84,7 +88,8 @@ pub fn run(api: Router, master: Master, directory: PathBuf) -> BoxFuture<'static
     })
 }
 
-/// Reads on a thread for blocking calls, so that a network disk that hangs stops the manifests and not the master.
+/// Reads on a thread for blocking calls, so that a network disk that hangs stops the manifests and
+/// not the master.
 async fn read_directory<T: Send + 'static>(
     directory: &Path,
     read: impl FnOnce(&Path) -> T + Send + 'static,
@@ -181,7 +186,8 @@ struct Definition {
     object: Value,
 }
 
-/// The objects to apply, in order, and the errors of files. Of several definitions, the last in the highest directory counts.
+/// The objects to apply, in order, and the errors of files. Of several definitions, the last in the
+/// highest directory counts.
 fn wanted_objects(directory: &Path, listing: &files::Listing) -> (Vec<Definition>, Vec<String>) {
     let mut errors = Vec::new();
     let mut paths: Vec<&PathBuf> = listing.keys().collect();
@@ -190,7 +196,8 @@ fn wanted_objects(directory: &Path, listing: &files::Listing) -> (Vec<Definition
     let mut positions = BTreeMap::new();
     for path in paths {
         let file = path.display().to_string();
-        // Before the read: a disk that goes away after it must not leave the bare mount point as the origin.
+        // Before the read: a disk that goes away after it must not leave the bare mount point as
+        // the origin.
         let origin = Origin::of(directory, Path::new(&file));
         let objects = files::read(&directory.join(path));
         for object in

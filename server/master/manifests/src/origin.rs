@@ -1,4 +1,5 @@
-//! The directory that an object came from. It tells a file that was removed from one whose disk or checkout is away.
+//! The directory that an object came from. It tells a file that was removed from one whose disk or
+//! checkout is away.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,8 @@ pub struct Origin {
     directory: String,
     /// The file systems of that directory and of its parents.
     devices: Vec<Option<u64>>,
-    /// Those of them that are mount points. A bind mount may have the device of the directory that it covers.
+    /// Those of them that are mount points. A bind mount may have the device of the directory that
+    /// it covers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     mount_points: Vec<PathBuf>,
 }

@@ -1,4 +1,5 @@
-//! Pruning: the deletion of objects that are no longer in any file. It spares those that a file cannot bring back.
+//! Pruning: the deletion of objects that are no longer in any file. It spares those that a file
+//! cannot bring back.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use http::Method;
 
 use crate::client::{Applied, Client, MARK};
 
-/// How long an object must be missing from the files: longer than a download or a template program pauses within a file.
+/// How long an object must be missing from the files: longer than a download or a template program
+/// pauses within a file.
 pub const DELAY: Duration = Duration::from_secs(20);
 
 /// `true` lets an object be pruned whatever it holds, and any other value keeps it.
@@ -52,7 +54,8 @@ pub async fn prune(client: &Client, Applied { path, uid, .. }: &Applied) -> Resu
     Ok(())
 }
 
-/// The paths of the served collections that hold data, and whose objects may have an owner in this namespace.
+/// The paths of the served collections that hold data, and whose objects may have an owner in this
+/// namespace.
 async fn data_collections(client: &Client, namespace: &str) -> Result<Vec<String>> {
     let mut paths = Vec::new();
     for kind in data_kinds::ALL {
@@ -70,7 +73,8 @@ async fn data_collections(client: &Client, namespace: &str) -> Result<Vec<String
     Ok(paths)
 }
 
-/// Whether the garbage collector would delete data, a namespace or a CRD with this object, as with a database of an operator.
+/// Whether the garbage collector would delete data, a namespace or a CRD with this object, as with
+/// a database of an operator.
 async fn owns_data(client: &Client, namespace: &str, uid: &str) -> Result<bool> {
     let mut lists = data_collections(client, namespace).await?;
     if namespace.is_empty() {

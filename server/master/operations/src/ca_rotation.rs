@@ -1,4 +1,5 @@
-//! CA rotation on the API port: an administrator gives each master the CA's new files, and nodes ask which CAs to trust.
+//! CA rotation on the API port: an administrator gives each master the CA's new files, and nodes
+//! ask which CAs to trust.
 //!
 //! Nodes ask here and do not read `kube-root-ca.crt`, which users of a namespace can change.
 
@@ -74,7 +75,8 @@ async fn install(
     Ok(Json(()))
 }
 
-/// Only the client checks the CA that a token names. A thief of the old key would otherwise join later, and get the new one.
+/// Only the client checks the CA that a token names. A thief of the old key would otherwise join
+/// later, and get the new one.
 async fn delete_join_tokens(node: &Node) -> anyhow::Result<()> {
     /// Their commands stay far below the size of a log entry.
     const TOKENS_PER_ENTRY: usize = 1000;

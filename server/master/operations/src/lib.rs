@@ -1,5 +1,5 @@
-//! A master's routes for operating the cluster, at `/metrics`, `/trireme/…` and `/ui`: monitoring, certificates, re-encryption, discovery
-//! and the web page.
+//! A master's routes for operating the cluster, at `/metrics`, `/trireme/…` and `/ui`: monitoring,
+//! certificates, re-encryption, discovery and the web page.
 
 pub mod ca_rotation;
 pub mod master_discovery;

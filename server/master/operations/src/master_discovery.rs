@@ -1,7 +1,8 @@
-//! Master discovery: front doors get the API addresses of all masters from any of them, at `/trireme/masters`.
+//! Master discovery: front doors get the API addresses of all masters from any of them, at
+//! `/trireme/masters`.
 //!
-//! No certificate is needed, as with `cluster-info`: a client that reaches the port has one address already, and without a certificate
-//! the others are worth no more.
+//! No certificate is needed, as with `cluster-info`: a client that reaches the port has one address
+//! already, and without a certificate the others are worth no more.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +17,8 @@ pub fn router(store: Arc<dyn Store>) -> Router {
     Router::new().route("/trireme/masters", get(list)).with_state(store)
 }
 
-/// The route by which nodes learn the virtual address, or `null`. They find a restored cluster there when all masters are lost.
+/// The route by which nodes learn the virtual address, or `null`. They find a restored cluster
+/// there when all masters are lost.
 pub fn virtual_address_router(address: Option<SocketAddr>) -> Router {
     Router::new().route("/trireme/virtual-address", get(move || async move { Json(address) }))
 }

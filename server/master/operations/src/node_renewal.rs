@@ -1,8 +1,11 @@
-//! Renewal of an expired node certificate: a machine that was off for longer than its certificate lasts comes back by itself.
+//! Renewal of an expired node certificate: a machine that was off for longer than its certificate
+//! lasts comes back by itself.
 //!
-//! The expired certificate is good for this call alone, while it is not revoked and its Node exists. The new one lasts only until
-//! the node has asked for a regular one by a CertificateSigningRequest. The same holds for a certificate of a retired CA, if it has
-//! the key that the node has recorded in its Node: a thief of that CA's key can make certificates, but none with this key.
+//! The expired certificate is good for this call alone, while it is not revoked and its Node
+//! exists. The new one lasts only until the node has asked for a regular one by a
+//! CertificateSigningRequest. The same holds for a certificate of a retired CA, if it has the key
+//! that the node has recorded in its Node: a thief of that CA's key can make certificates, but none
+//! with this key.
 //!
 //! A certificate that is not valid yet, because a clock was ahead, counts as expired.
 
@@ -20,7 +23,8 @@ use trireme_pki::Subject;
 use trireme_pki::protocol::{NODE_RENEWAL_PATH, NodeCredentials, hex};
 use trireme_pki::rotation::CaWatch;
 
-/// Short enough to be due at once: certificates are backdated by an hour, and nodes renew after 70 % of the whole.
+/// Short enough to be due at once: certificates are backdated by an hour, and nodes renew after
+/// 70 % of the whole.
 const VALIDITY: Duration = Duration::from_mins(20);
 /// Far more than a request with a key of 8,192 bits.
 const BODY_BYTES_MAX: usize = 16 << 10;
@@ -49,7 +53,8 @@ async fn renew(State((node, ca)): State<Signer>, request: Request) -> Result<Jso
     // A master that is cut off may have missed a removal.
     let state = node.read(ReadLevel::Linearizable, Instant::now() + LIMIT).await;
     let state = state.map_err(|error| Status::unavailable(error.to_string()))?;
-    // A time of issue in the future does not show that the certificate is newer than a revocation of its user.
+    // A time of issue in the future does not show that the certificate is newer than a revocation
+    // of its user.
     let now_us = trireme_process::clock::now_us();
     let issued_us = if expired.issued_us > now_us { i64::MIN } else { expired.issued_us };
     if node.revocations().find(&Certificate { issued_us, ..Certificate::clone(&expired) }).is_some()

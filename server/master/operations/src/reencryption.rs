@@ -1,4 +1,5 @@
-//! Re-encryption: writes the objects that are or should be encrypted under the active key, a page a request. For administrators.
+//! Re-encryption: writes the objects that are or should be encrypted under the active key, a page a
+//! request. For administrators.
 //!
 //! Their content stays, so admission is not asked, and immutable Secrets are written too.
 
@@ -60,7 +61,8 @@ async fn next_page(
     for entry in left.filter(|entry| {
         entry.is_sealed() || (entry.spliced().is_some() && keyring.encrypts(&entry.key))
     }) {
-        // A Secret's new version stands in for the old one in the history too, and stays readable when the old key is retired.
+        // A Secret's new version stands in for the old one in the history too, and stays readable
+        // when the old key is retired.
         commands.extend(rewrite(entry, &*keyring).map(|command| api.as_heartbeat(command)));
         progress = Progress {
             after: String::from_utf8_lossy(&entry.key).into_owned(),

@@ -12,7 +12,8 @@ use futures::StreamExt;
 use raft_node::Node;
 use trireme_pki::protocol::{REVOCATION_CHECK_PATH, RevocationCheck};
 
-/// How long an answer may wait for a change: less than the 65 s after which the nodes' client gives up.
+/// How long an answer may wait for a change: less than the 65 s after which the nodes' client gives
+/// up.
 const WAIT_MAX: Duration = Duration::from_secs(50);
 /// The largest question: TLS takes no certificate above 64 KiB, and JSON adds to it.
 const BODY_BYTES_MAX: usize = 128 << 10;

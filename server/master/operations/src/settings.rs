@@ -1,6 +1,8 @@
-//! The cluster's settings as this master runs with them: in full for other masters, and as digests for the comparison.
+//! The cluster's settings as this master runs with them: in full for other masters, and as digests
+//! for the comparison.
 //!
-//! They never pass through the store, so no right to write an object changes what a joining master runs with.
+//! They never pass through the store, so no right to write an object changes what a joining master
+//! runs with.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -68,7 +70,8 @@ pub struct SettingsBundle {
 }
 
 impl SettingsBundle {
-    /// Adds a file, and those in `/etc/trireme` that it names, as a kubeconfig names its CA. An installation's own files stay out.
+    /// Adds a file, and those in `/etc/trireme` that it names, as a kubeconfig names its CA. An
+    /// installation's own files stay out.
     pub fn add_file(&mut self, path: &str) -> anyhow::Result<()> {
         if self.files.contains_key(path) || is_own_file(Path::new(path)) {
             return Ok(());
@@ -78,7 +81,8 @@ impl SettingsBundle {
         for word in text.split(|it: char| it.is_whitespace() || "\"',[]{}".contains(it)) {
             let named = Path::new(path).with_file_name(word);
             if is_settings_file(&named) && named.is_file() {
-                // The word may stand in a comment. A master that lacks a needed file says so when it starts.
+                // The word may stand in a comment. A master that lacks a needed file says so when
+                // it starts.
                 let _ = self.add_file(&named.to_string_lossy());
             }
         }
@@ -107,7 +111,8 @@ fn read(path: &str) -> anyhow::Result<String> {
 /// A digest of each setting that does not have its default, by key.
 pub type Digests = BTreeMap<String, String>;
 
-/// A file counts by its content, not by its path. The digests are keyed, so their readers cannot test guesses of a password. Blocks.
+/// A file counts by its content, not by its path. The digests are keyed, so their readers cannot
+/// test guesses of a password. Blocks.
 pub fn digests(settings: &[GivenSetting], keyring: &Keyring) -> Digests {
     let mut digests = Digests::new();
     for setting in settings.iter().filter(|setting| !setting.normalized.is_empty()) {

@@ -1,7 +1,8 @@
 //! TLS connections that end without `close_notify`.
 //!
-//! Go takes that for the end of the stream, and small webhooks end an answer without a length in this way. An answer that has a
-//! length, or comes in chunks, is still found out when it is cut short.
+//! Go takes that for the end of the stream, and small webhooks end an answer without a length in
+//! this way. An answer that has a length, or comes in chunks, is still found out when it is cut
+//! short.
 
 use std::io;
 use std::pin::Pin;

@@ -1,8 +1,9 @@
 //! The master's end of the tunnels that agents keep open.
 //!
-//! An agent upgrades a request for `/trireme/tunnel`. Then the roles change: the agent serves HTTP/2 on that connection, and the
-//! master asks it with `CONNECT` for connections to the node and its pods. An agent that adds the query `heartbeats` also
-//! serves `/heartbeats` and `/probe/ADDRESS:PORT`, by which the leader finds dead nodes.
+//! An agent upgrades a request for `/trireme/tunnel`. Then the roles change: the agent serves
+//! HTTP/2 on that connection, and the master asks it with `CONNECT` for connections to the node and
+//! its pods. An agent that adds the query `heartbeats` also serves `/heartbeats` and
+//! `/probe/ADDRESS:PORT`, by which the leader finds dead nodes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -33,16 +34,19 @@ use tokio::time::Instant;
 use crate::tunnel::Tunnel;
 
 const PROTOCOL: &str = "trireme-tunnel";
-/// A tunnel that is silent for so long is pinged, and closed when it stays silent for as long again.
+/// A tunnel that is silent for so long is pinged, and closed when it stays silent for as long
+/// again.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// For so long after its start, a master waits for a missing tunnel: an agent dials again within 3 s.
+/// For so long after its start, a master waits for a missing tunnel: an agent dials again within
+/// 3 s.
 const STARTUP_GRACE: Duration = Duration::from_secs(5);
 /// The windows of HTTP/2: hundreds of clients must stall before they hold up the others.
 const STREAM_WINDOW_BYTES: u32 = 256 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 128 << 20;
 /// An agent refuses in one line.
 const REFUSAL_BYTES_MAX: usize = 1024;
-/// A master that is asked whether it hears a node waits so long for the agent: less than the leader waits for the master.
+/// A master that is asked whether it hears a node waits so long for the agent: less than the leader
+/// waits for the master.
 const ANSWER_LIMIT: Duration = Duration::from_millis(700);
 
 /// The tunnel of one node.
@@ -101,8 +105,9 @@ pub struct AgentTunnels {
     executor: TunnelExecutor,
 }
 
-/// Runs the tasks of tunnels until the member loses its quorum. That closes each tunnel with all its streams, so that their clients
-/// resume at another master. A tunnel that opens after the loss stays: webhooks need it as soon as the quorum is back.
+/// Runs the tasks of tunnels until the member loses its quorum. That closes each tunnel with all
+/// its streams, so that their clients resume at another master. A tunnel that opens after the loss
+/// stays: webhooks need it as soon as the quorum is back.
 #[derive(Clone)]
 struct TunnelExecutor(watch::Receiver<StoreStatus>);
 
@@ -194,7 +199,8 @@ impl AgentTunnels {
         });
         let own = Arc::downgrade(&tunnel);
         self.by_node.send_modify(|tunnels| {
-            // Under the lock, so that the receiver gets a node's tunnels in their order. There may be no receiver.
+            // Under the lock, so that the receiver gets a node's tunnels in their order. There may
+            // be no receiver.
             drop(self.opened.send(tunnel.clone()));
             tunnels.insert(node.clone(), tunnel);
         });

@@ -84,7 +84,8 @@ impl NetworkDialer {
         while let Some(mut connection) = self.pool.take(peer) {
             match connection.try_send_request(request).await {
                 Ok(response) => return Ok((connection, response)),
-                // A request comes back when the server had closed the connection before any of it was sent.
+                // A request comes back when the server had closed the connection before any of it
+                // was sent.
                 Err(mut error) => {
                     request = error.take_message().ok_or_else(|| error.into_error())?
                 }
@@ -165,7 +166,8 @@ impl Dialer for NetworkDialer {
     }
 }
 
-/// The addresses of a peer that may be dialled. The name is looked up once: a second answer could be another.
+/// The addresses of a peer that may be dialled. The name is looked up once: a second answer could
+/// be another.
 pub(super) async fn resolve(peer: &Peer) -> io::Result<Vec<SocketAddr>> {
     let found = tokio::net::lookup_host((peer.host.as_str(), peer.port)).await?;
     let allowed: Vec<_> = found.filter(|address| peer.allows(address.ip())).collect();

@@ -1,7 +1,8 @@
 //! The front-proxy authority and its one certificate, by which aggregated API servers know masters.
 //!
-//! The authority is derived from the keyring of Secrets, so no master needs a further file. Ed25519 signs deterministically: every master
-//! computes the same bytes. It does not expire, and is replaced when the keyring is rotated.
+//! The authority is derived from the keyring of Secrets, so no master needs a further file. Ed25519
+//! signs deterministically: every master computes the same bytes. It does not expire, and is
+//! replaced when the keyring is rotated.
 
 use anyhow::{Context, Result};
 use api_rest::outbound::ClientCertificate;

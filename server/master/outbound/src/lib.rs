@@ -1,4 +1,5 @@
-//! The API's dialer over real sockets: HTTP/1.1 with kept connections, TLS, upgrades, and tunnels through agents.
+//! The API's dialer over real sockets: HTTP/1.1 with kept connections, TLS, upgrades, and tunnels
+//! through agents.
 
 mod abrupt_close;
 mod agent_tunnels;

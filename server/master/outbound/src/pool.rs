@@ -16,7 +16,8 @@ const IDLE_LIMIT: Duration = Duration::from_secs(20);
 
 pub(super) type Connection = api_http::http1::Connection<Body>;
 
-/// Connections by peer, with the time of their last use. Each peer in the map has one task that expires them.
+/// Connections by peer, with the time of their last use. Each peer in the map has one task that
+/// expires them.
 #[derive(Default)]
 pub(super) struct Pool(Mutex<HashMap<Peer, Vec<(Connection, Instant)>>>);
 

@@ -1,4 +1,5 @@
-//! The signatures that servers may use: ring's, and those that Go verifies beside them (P-521, ECDSA with SHA-512, RSA from 1024 bits).
+//! The signatures that servers may use: ring's, and those that Go verifies beside them (P-521,
+//! ECDSA with SHA-512, RSA from 1024 bits).
 
 use std::sync::LazyLock;
 
@@ -28,7 +29,8 @@ pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::ne
     }
 });
 
-/// The same algorithms, of which those of RSA take short keys too. webpki tries only the first algorithm that fits a key's type.
+/// The same algorithms, of which those of RSA take short keys too. webpki tries only the first
+/// algorithm that fits a key's type.
 fn with_short_keys(algorithms: &[Algorithm]) -> &'static [Algorithm] {
     let schemes = [
         (alg_id::RSA_PKCS1_SHA256, (Padding::Pkcs1, &SHA256)),
@@ -100,7 +102,8 @@ impl SignatureVerificationAlgorithm for Ecdsa {
         signature: &[u8],
     ) -> Result<(), InvalidSignature> {
         let hash = digest::digest(self.hash, message);
-        // The library refuses a hash of less than half the size of the curve. Zeros in front leave its value as it is.
+        // The library refuses a hash of less than half the size of the curve. Zeros in front leave
+        // its value as it is.
         let hash = [&vec![0; SHA512.output_len() - hash.as_ref().len()], hash.as_ref()].concat();
         macro_rules! verify_on {
             ($curve:ident) => {

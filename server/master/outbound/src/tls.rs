@@ -45,7 +45,8 @@ impl Credentials {
             Trust::Cluster => Some(authorities_in(master.ca_pem.as_bytes())?),
             Trust::Unverified => None,
         };
-        // A Node may claim a master's address. Requests through `nodes/proxy` must not arrive there with a master's certificate.
+        // A Node may claim a master's address. Requests through `nodes/proxy` must not arrive there
+        // with a master's certificate.
         let master_names: &[&str] =
             if tls.certificate == ClientCertificate::KubeletClient { &MASTER_NAMES } else { &[] };
         let verifier = Verifier { authorities, algorithms: *ALGORITHMS, master_names };

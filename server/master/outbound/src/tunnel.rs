@@ -1,4 +1,5 @@
-//! Tunnels: how a master outside the pod network reaches pods and kubelets (Konnectivity's job in Kubernetes).
+//! Tunnels: how a master outside the pod network reaches pods and kubelets (Konnectivity's job in
+//! Kubernetes).
 
 use std::io;
 

@@ -32,7 +32,8 @@ pub struct AccessArgs {
     /// Accept the bootstrap tokens in kube-system. [scope: cluster]
     #[arg(long, action = Set, default_value_t = true, value_name = "BOOL")]
     enable_bootstrap_token_auth: bool,
-    /// AuthenticationConfiguration (apiserver.config.k8s.io/v1) with OpenID Connect issuers. Reloaded on change. [scope: cluster]
+    /// AuthenticationConfiguration (apiserver.config.k8s.io/v1) with OpenID Connect issuers.
+    /// Reloaded on change. [scope: cluster]
     #[arg(long, value_name = "FILE")]
     authentication_config: Option<PathBuf>,
     /// Additional CAs for client certificates. [scope: cluster]
@@ -53,7 +54,8 @@ pub struct AccessArgs {
     /// Front proxy headers with groups, usually X-Remote-Group. [scope: cluster]
     #[arg(long, value_name = "HEADER", value_delimiter = ',')]
     requestheader_group_headers: Vec<HeaderName>,
-    /// Prefixes of front proxy headers with extra attributes, usually X-Remote-Extra-. [scope: cluster]
+    /// Prefixes of front proxy headers with extra attributes, usually X-Remote-Extra-. [scope:
+    /// cluster]
     #[arg(long, value_name = "PREFIX", value_delimiter = ',')]
     requestheader_extra_headers_prefix: Vec<HeaderName>,
     /// Kubeconfig of a TokenReview (v1) webhook. [scope: cluster]

@@ -18,7 +18,8 @@ const GATED: [(&str, Gate); 2] = [
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "admission")]
 pub struct Args {
-    /// Additional admission plugins: AlwaysPullImages, EventRateLimit, PodNodeSelector … [scope: cluster]
+    /// Additional admission plugins: AlwaysPullImages, EventRateLimit, PodNodeSelector … [scope:
+    /// cluster]
     #[arg(
         long,
         value_name = "NAMES",
@@ -26,7 +27,8 @@ pub struct Args {
         value_delimiter = ','
     )]
     enable_admission_plugins: Vec<String>,
-    /// Default admission plugins to disable: ServiceAccount, ResourceQuota, PodSecurity … [scope: cluster]
+    /// Default admission plugins to disable: ServiceAccount, ResourceQuota, PodSecurity … [scope:
+    /// cluster]
     #[arg(
         long,
         value_name = "NAMES",

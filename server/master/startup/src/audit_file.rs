@@ -1,4 +1,5 @@
-//! The audit log: a file that is rotated by size, or standard output. An event is written before its request goes on.
+//! The audit log: a file that is rotated by size, or standard output. An event is written before
+//! its request goes on.
 
 use std::fs::{self, File};
 use std::io::{self, Write};

@@ -19,12 +19,12 @@ const RELOAD_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug, clap::Args)]
 #[group(id = "authorization")]
 pub(super) struct Args {
-    /// Ordered list of authorizers: AlwaysAllow, AlwaysDeny, ABAC, Webhook, RBAC, Node. [default: Node,RBAC, and Webhook if
-    /// configured] [scope: cluster]
+    /// Ordered list of authorizers: AlwaysAllow, AlwaysDeny, ABAC, Webhook, RBAC, Node. [default:
+    /// Node,RBAC, and Webhook if configured] [scope: cluster]
     #[arg(long, value_name = "MODES", env = "TRIREME_AUTHORIZATION_MODE", value_delimiter = ',')]
     authorization_mode: Vec<String>,
-    /// AuthorizationConfiguration (apiserver.config.k8s.io/v1), instead of --authorization-mode. Reloaded on change.
-    /// [scope: cluster]
+    /// AuthorizationConfiguration (apiserver.config.k8s.io/v1), instead of --authorization-mode.
+    /// Reloaded on change. [scope: cluster]
     #[arg(long, value_name = "FILE")]
     authorization_config: Option<PathBuf>,
     /// ABAC policy, one JSON object per line. [scope: cluster]
@@ -132,8 +132,8 @@ impl ConfigFile {
     }
 }
 
-/// Applies a configuration file whenever it changes, for ever. A file with a mistake changes nothing, and is tried again: a
-/// kubeconfig that it names may still be on its way.
+/// Applies a configuration file whenever it changes, for ever. A file with a mistake changes
+/// nothing, and is tried again: a kubeconfig that it names may still be on its way.
 pub(super) async fn reload_on_change(
     path: PathBuf,
     subject: &'static str,

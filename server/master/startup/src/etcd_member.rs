@@ -23,9 +23,11 @@ use crate::exit::{self, ExitReason};
 use crate::readiness;
 use crate::tasks::Tasks;
 
-/// How long a removed member tries to report that it has stopped. The others remove it without that, too.
+/// How long a removed member tries to report that it has stopped. The others remove it without
+/// that, too.
 const LEAVE_LIMIT: Duration = Duration::from_secs(5);
-/// How long clients wait for a starting member's quorum: the other members' restart. Then a lone survivor can give a snapshot.
+/// How long clients wait for a starting member's quorum: the other members' restart. Then a lone
+/// survivor can give a snapshot.
 const FIRST_QUORUM_WAIT: Duration = Duration::from_secs(60);
 
 /// Writes more metrics.
@@ -51,7 +53,8 @@ pub(crate) fn check_data_dir(directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Serves only etcd's API, until `stop` turns true or the cluster removes the member. Then it stops the member.
+/// Serves only etcd's API, until `stop` turns true or the cluster removes the member. Then it stops
+/// the member.
 pub fn serve(
     node: Arc<Node>,
     ports: Vec<EtcdPort>,
@@ -92,7 +95,8 @@ pub fn serve(
     })
 }
 
-/// As in etcd, clients' connections wait for the first quorum. The answer "no leader" would end their watches for good.
+/// As in etcd, clients' connections wait for the first quorum. The answer "no leader" would end
+/// their watches for good.
 async fn serve_once_ready(
     port: EtcdPort,
     api: Arc<EtcdApi>,

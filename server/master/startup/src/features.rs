@@ -16,10 +16,12 @@ enum Defaults {
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "features")]
 pub struct Args {
-    /// Feature gates of Kubernetes 1.37: CBORServingAndStorage=true,GenericWorkload=false. [scope: cluster]
+    /// Feature gates of Kubernetes 1.37: CBORServingAndStorage=true,GenericWorkload=false. [scope:
+    /// cluster]
     #[arg(long, value_name = "GATE=BOOL", env = "TRIREME_FEATURE_GATES", value_delimiter = ',')]
     feature_gates: Vec<String>,
-    /// Enable or disable built-in versions and resources: api/beta=false,batch/v1/cronjobs=false. [scope: cluster]
+    /// Enable or disable built-in versions and resources: api/beta=false,batch/v1/cronjobs=false.
+    /// [scope: cluster]
     #[arg(long, value_name = "API=BOOL", env = "TRIREME_RUNTIME_CONFIG", value_delimiter = ',')]
     runtime_config: Vec<String>,
     /// Defaults for --feature-gates and --runtime-config. [scope: cluster]

@@ -1,4 +1,5 @@
-//! The handle on a master that runs a copy of another cluster, by which a rehearsal sees what its controllers do.
+//! The handle on a master that runs a copy of another cluster, by which a rehearsal sees what its
+//! controllers do.
 
 use raft_state::Snapshot;
 

@@ -1,4 +1,5 @@
-//! A client that only reads, for any Kubernetes that a kubeconfig names: with tokens, credential plugins and proxies.
+//! A client that only reads, for any Kubernetes that a kubeconfig names: with tokens, credential
+//! plugins and proxies.
 
 use std::io::IsTerminal;
 use std::path::Path;
@@ -29,7 +30,8 @@ pub struct KubeconfigClient {
 }
 
 impl KubeconfigClient {
-    /// The client of a context, or of the current one. `address` replaces its server. It connects with its first request.
+    /// The client of a context, or of the current one. `address` replaces its server. It connects
+    /// with its first request.
     ///
     /// # Errors
     /// When the kubeconfig cannot be read, or names no server.

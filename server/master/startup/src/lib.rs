@@ -1,6 +1,7 @@
 //! The wiring of a master: its flags, the store, its ports, and the manager while it leads.
 //!
-//! This crate runs at the start and at the stop. What runs for every request is in `server/common/https` and `server/master/ports`.
+//! This crate runs at the start and at the stop. What runs for every request is in
+//! `server/common/https` and `server/master/ports`.
 
 mod access;
 mod admission;
@@ -77,10 +78,12 @@ use self::identity::member_list::MemberList;
 use self::identity::waiting_port::{self, WaitingPort};
 use self::tasks::Tasks;
 
-/// How long a master that leaves the cluster waits for the others to know it. They remove it without that, too.
+/// How long a master that leaves the cluster waits for the others to know it. They remove it
+/// without that, too.
 const LEAVE_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long a master that stops waits for the audit webhook: with the rest, well within the ten seconds of a container.
+/// How long a master that stops waits for the audit webhook: with the rest, well within the ten
+/// seconds of a container.
 const AUDIT_LIMIT: Duration = Duration::from_secs(2);
 
 /// What a master is started with, by `trireme server` or `trireme dev`.
@@ -99,7 +102,8 @@ pub struct Options {
     pub files: CredentialFiles,
     /// The API port, bound already: a taken port is known before the store opens.
     pub api_listener: TcpListener,
-    /// A second API port with a certificate of its own, for clients that cannot verify that of the first.
+    /// A second API port with a certificate of its own, for clients that cannot verify that of the
+    /// first.
     pub second_api_port: Option<(TcpListener, CertifiedKey)>,
     /// The port of etcd's API, when that is served.
     pub etcd: Option<EtcdPort>,
@@ -139,7 +143,8 @@ pub struct Options {
     pub shares_machine: bool,
     /// The cluster's settings as text, for the comparison and for masters that join.
     pub given_settings: Vec<GivenSetting>,
-    /// Set for the master of a copy: its API dials nothing, and it sends a handle here before its controllers start.
+    /// Set for the master of a copy: its API dials nothing, and it sends a handle here before its
+    /// controllers start.
     pub isolated: Option<oneshot::Sender<Isolated>>,
 }
 
@@ -157,7 +162,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let is_installed =
             args.tls_dir.with_file_name(trireme_backup::recovery::INSTALLATION).exists();
         let cluster_id = args.cluster_id.clone();
-        // Joining can wait for ever, and a container's first process ignores signals that it does not handle.
+        // Joining can wait for ever, and a container's first process ignores signals that it does
+        // not handle.
         let mut stop = shutdown::on_signal()?;
         let mut options = tokio::select! {
             options = prepare(args) => options?,
@@ -321,8 +327,8 @@ pub fn prepare(args: Args) -> LocalBoxFuture<'static, Result<Options>> {
     })
 }
 
-/// Runs a master until `stop` turns true or the cluster removes it. Then it hands leadership over, and answers the requests that it
-/// has.
+/// Runs a master until `stop` turns true or the cluster removes it. Then it hands leadership over,
+/// and answers the requests that it has.
 pub fn start(options: Options, stop: watch::Receiver<bool>) -> BoxFuture<'static, Result<()>> {
     serve(options, None, stop)
 }

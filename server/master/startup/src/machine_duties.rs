@@ -1,4 +1,5 @@
-//! What a master does on its machine beside serving: it holds the virtual address while it leads, and applies manifests.
+//! What a master does on its machine beside serving: it holds the virtual address while it leads,
+//! and applies manifests.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -17,12 +18,12 @@ use crate::tasks::Tasks;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(id = "duties")]
 pub struct Args {
-    /// Unused IPv4 address in the masters' subnet, held by the leader. Must be in the API's certificates. Requires listening on
-    /// 0.0.0.0, CAP_NET_ADMIN and CAP_NET_RAW. [scope: cluster]
+    /// Unused IPv4 address in the masters' subnet, held by the leader. Must be in the API's
+    /// certificates. Requires listening on 0.0.0.0, CAP_NET_ADMIN and CAP_NET_RAW. [scope: cluster]
     #[arg(long, value_name = "ADDRESS", help_heading = "Listeners")]
     pub(super) virtual_address: Option<Ipv4Addr>,
-    /// Directory of manifests to keep applied. Objects removed from it are deleted, except namespaces, claims and others that
-    /// hold data. [scope: machine]
+    /// Directory of manifests to keep applied. Objects removed from it are deleted, except
+    /// namespaces, claims and others that hold data. [scope: machine]
     #[arg(long, value_name = "DIRECTORY")]
     manifests: Option<PathBuf>,
 }

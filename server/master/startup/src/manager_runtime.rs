@@ -16,7 +16,8 @@ use crate::identity::member_addresses::MemberAddresses;
 use crate::manager_timers::TimerTransfer;
 use crate::request_signer::RequestSigner;
 
-/// Runs the manager until `stop` turns true. Other CAs begin another epoch, in which the controllers publish them.
+/// Runs the manager until `stop` turns true. Other CAs begin another epoch, in which the
+/// controllers publish them.
 pub async fn run(options: Options, mut ca: CaWatch, mut stop: watch::Receiver<bool>) {
     while !*stop.borrow() {
         let (ca_pem, end) = (ca.borrow().ca_pem.clone(), watch::Sender::new(false));

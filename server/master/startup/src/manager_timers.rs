@@ -1,4 +1,5 @@
-//! Transfer of the controllers' timers from the leader to a master that has started, so that they survive a rolling restart.
+//! Transfer of the controllers' timers from the leader to a master that has started, so that they
+//! survive a rolling restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,8 @@ use tokio::time::timeout;
 use trireme_operations::monitoring::MasterStatus;
 
 const PATH: &str = "/trireme/timers";
-/// How long a request waits for the control loop. A leader on slow disks opens its epoch within this.
+/// How long a request waits for the control loop. A leader on slow disks opens its epoch within
+/// this.
 const EPOCH_LIMIT: Duration = Duration::from_secs(5);
 
 type Reply = oneshot::Sender<Vec<TimerAge>>;

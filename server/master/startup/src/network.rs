@@ -13,23 +13,24 @@ use server_cloud::{AddressRange, ProviderChoice};
 #[derive(Clone, Debug, Default, clap::Args)]
 #[group(id = "network")]
 pub struct Args {
-    /// Service address range, one per IP family. The API's certificate must include its first address. [default: 10.96.0.0/16]
-    /// [scope: cluster]
+    /// Service address range, one per IP family. The API's certificate must include its first
+    /// address. [default: 10.96.0.0/16] [scope: cluster]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = service_range)]
     pub(super) service_cluster_ip_range: Vec<IpNet>,
-    /// Node port range, inclusive: FIRST-LAST or FIRST+OFFSET. Existing Services keep their ports. [default: 30000-32767]
-    /// [scope: cluster]
+    /// Node port range, inclusive: FIRST-LAST or FIRST+OFFSET. Existing Services keep their ports.
+    /// [default: 30000-32767] [scope: cluster]
     #[arg(long, value_name = "RANGE", value_parser = port_range)]
     pub(super) service_node_port_range: Option<(u16, u16)>,
-    /// Pod address range, one per IP family. Each node gets a /24 or a /64. [default: 10.42.0.0/16] [scope: cluster]
+    /// Pod address range, one per IP family. Each node gets a /24 or a /64. [default: 10.42.0.0/16]
+    /// [scope: cluster]
     #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = pod_range)]
     pub(super) cluster_cidr: Vec<IpNet>,
-    /// Provider of load balancers, routes and instances: `local`, `external` (your cloud controller manager), or a gRPC provider
-    /// at `unix:///PATH` or `http://HOST:PORT`. [scope: cluster]
+    /// Provider of load balancers, routes and instances: `local`, `external` (your cloud controller
+    /// manager), or a gRPC provider at `unix:///PATH` or `http://HOST:PORT`. [scope: cluster]
     #[arg(long, default_value = "local")]
     cloud_provider: ProviderChoice,
-    /// Unused addresses of the nodes' network for load balancers: FIRST-LAST or CIDR. [default: the nodes' own addresses]
-    /// [scope: cluster]
+    /// Unused addresses of the nodes' network for load balancers: FIRST-LAST or CIDR. [default: the
+    /// nodes' own addresses] [scope: cluster]
     #[arg(long, value_name = "RANGE", value_delimiter = ',')]
     load_balancer_pool: Vec<AddressRange>,
 }

@@ -31,8 +31,9 @@ pub(super) async fn open_store(
     started.context("starting the store")
 }
 
-/// Notifies systemd when all of `/readyz` is ready, so that units ordered after this one find a master that serves. A master that
-/// finds no leader counts as started, too: it needs other machines, and their masters may not have been started yet.
+/// Notifies systemd when all of `/readyz` is ready, so that units ordered after this one find a
+/// master that serves. A master that finds no leader counts as started, too: it needs other
+/// machines, and their masters may not have been started yet.
 pub(super) async fn notify_systemd(node: Arc<Node>, api: Option<Arc<api_rest::Api>>) {
     let mut status = node.status();
     let serves = async {

@@ -1,4 +1,5 @@
-//! Issues the certificates of CertificateSigningRequests. The signing controller has decided that it may.
+//! Issues the certificates of CertificateSigningRequests. The signing controller has decided that
+//! it may.
 
 use std::ops::Range;
 use std::time::{Duration, UNIX_EPOCH};
@@ -38,7 +39,8 @@ impl RequestSigner {
         })
     }
 
-    /// The certificate for a CertificateSigningRequest, PEM. Of the extensions that it asks for, only names are taken over.
+    /// The certificate for a CertificateSigningRequest, PEM. Of the extensions that it asks for,
+    /// only names are taken over.
     pub fn sign(&self, object: &Value, validity_s: Range<i64>) -> Result<String> {
         ensure!(validity_s.start < self.not_after_s, "the cluster's CA has expired");
         let request = CertificateRequest::of(object)?;
@@ -72,8 +74,8 @@ impl RequestSigner {
         ))
     }
 
-    /// A draft with the subject and the key of a request, byte for byte: rcgen writes one organization at most, and users are
-    /// in several groups.
+    /// A draft with the subject and the key of a request, byte for byte: rcgen writes one
+    /// organization at most, and users are in several groups.
     fn with_requested_subject(&self, draft: &[u8], request: CertificateRequest) -> Result<Vec<u8>> {
         let mut fields = elements(elements(draft)?.first().context("an empty certificate")?)?;
         (fields[SUBJECT], fields[PUBLIC_KEY]) = (request.subject, request.public_key);

@@ -1,4 +1,5 @@
-//! The router of the API port: the Kubernetes API, gRPC, monitoring and the web page, and what stands behind them.
+//! The router of the API port: the Kubernetes API, gRPC, monitoring and the web page, and what
+//! stands behind them.
 
 use std::path::PathBuf;
 use std::sync::Arc;

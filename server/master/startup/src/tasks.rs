@@ -9,12 +9,13 @@ use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
-/// How long requests in flight may go on before those that wait for the cluster are answered with an error. Elections take less, so
-/// a request that waits for longer waits for a quorum that is not there. The servers drain for longer, so that all are answered.
+/// How long requests in flight may go on before those that wait for the cluster are answered with
+/// an error. Elections take less, so a request that waits for longer waits for a quorum that is not
+/// there. The servers drain for longer, so that all are answered.
 const QUORUM_LIMIT: Duration = Duration::from_secs(2);
 
-/// When processors are scarce, a thread of the manager gets a third of the time of one that serves clients. With much less, other
-/// programs on the machine would starve the controllers.
+/// When processors are scarce, a thread of the manager gets a third of the time of one that serves
+/// clients. With much less, other programs on the machine would starve the controllers.
 const MANAGER_NICENESS: i32 = 5;
 
 /// Servers, the manager, and what runs in the background.
@@ -52,8 +53,9 @@ impl Tasks {
         self.servers.push(tokio::spawn(server(self.stop_servers.subscribe())));
     }
 
-    /// Starts the manager, which gets a receiver that turns true when it has to stop. It has threads of its own: on the
-    /// API's, clients' requests would queue behind the hundreds of tasks of a rollout.
+    /// Starts the manager, which gets a receiver that turns true when it has to stop. It has
+    /// threads of its own: on the API's, clients' requests would queue behind the hundreds of tasks
+    /// of a rollout.
     pub(super) fn spawn_manager<F>(
         &mut self,
         manager: impl FnOnce(watch::Receiver<bool>) -> F,
@@ -81,9 +83,10 @@ impl Tasks {
         self.background.spawn(task);
     }
 
-    /// Stops the manager, hands leadership over, and stops the servers. They serve while leadership moves, so requests in flight get
-    /// a slower answer, not an error. Watches would last for half an hour, so they are ended: their clients resume at another
-    /// master, for this one accepts no more connections.
+    /// Stops the manager, hands leadership over, and stops the servers. They serve while leadership
+    /// moves, so requests in flight get a slower answer, not an error. Watches would last for half
+    /// an hour, so they are ended: their clients resume at another master, for this one accepts no
+    /// more connections.
     pub(super) async fn shut_down(mut self, node: &Node) -> Result<()> {
         self.background.shutdown().await;
         self.stop_manager.send_replace(true);

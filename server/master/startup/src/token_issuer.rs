@@ -11,8 +11,8 @@ use url::Url;
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "token_issuer")]
 pub struct Args {
-    /// Issuer URL of ServiceAccount tokens (`iss`). Repeatable: all are accepted, and new tokens use the first.
-    /// [default: <https://kubernetes.default.svc.cluster.local>] [scope: cluster]
+    /// Issuer URL of ServiceAccount tokens (`iss`). Repeatable: all are accepted, and new tokens
+    /// use the first. [default: <https://kubernetes.default.svc.cluster.local>] [scope: cluster]
     #[arg(
         long = "service-account-issuer",
         value_name = "URL",
@@ -20,7 +20,8 @@ pub struct Args {
         value_delimiter = ','
     )]
     issuers: Vec<String>,
-    /// URL of the public keys for ServiceAccount tokens. [default: /openid/v1/jwks under the issuer] [scope: cluster]
+    /// URL of the public keys for ServiceAccount tokens. [default: /openid/v1/jwks under the
+    /// issuer] [scope: cluster]
     #[arg(
         long = "service-account-jwks-uri",
         value_name = "URL",
@@ -30,11 +31,12 @@ pub struct Args {
     /// Accepted audiences of ServiceAccount tokens (`aud`). [default: the issuers] [scope: cluster]
     #[arg(long, value_name = "NAME", env = "TRIREME_API_AUDIENCES", value_delimiter = ',')]
     api_audiences: Vec<String>,
-    /// Also accept ServiceAccount tokens signed by a key in this PEM file. Repeatable. [scope: cluster]
+    /// Also accept ServiceAccount tokens signed by a key in this PEM file. Repeatable. [scope:
+    /// cluster]
     #[arg(long = "service-account-key-file", value_name = "FILE")]
     key_files: Vec<PathBuf>,
-    /// Use kube-apiserver's key IDs in new ServiceAccount tokens. Set on all masters an hour before `trireme export`. Releases
-    /// below feature level 7 refuse such tokens. [scope: cluster]
+    /// Use kube-apiserver's key IDs in new ServiceAccount tokens. Set on all masters an hour before
+    /// `trireme export`. Releases below feature level 7 refuse such tokens. [scope: cluster]
     #[arg(long, action = clap::ArgAction::Set, default_value_t = false, value_name = "BOOL", env = "TRIREME_KUBERNETES_KEY_IDS")]
     pub kubernetes_key_ids: bool,
 }

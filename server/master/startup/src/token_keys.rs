@@ -1,7 +1,8 @@
 //! The signing keys of ServiceAccount tokens, derived from the keyring of Secrets.
 //!
-//! Every master has that keyring, so a master that joins needs nothing else, and a rotated keyring still verifies tokens of its
-//! older keys. A cluster that has moved in from kubeadm signs with the key that it had.
+//! Every master has that keyring, so a master that joins needs nothing else, and a rotated keyring
+//! still verifies tokens of its older keys. A cluster that has moved in from kubeadm signs with the
+//! key that it had.
 
 use anyhow::{Context, Result, ensure};
 use api_rest::token::{self, Algorithm, PublicKey};
@@ -26,7 +27,8 @@ type IsKnown = Box<dyn Fn(Feature) -> bool + Send + Sync>;
 /// All builds of this level know ES256 keys by Kubernetes' ids too. Some of the level below do not.
 const KUBERNETES_IDS: Feature = Feature::History;
 
-/// The signing keys: an inherited one; the ES256 keys under Kubernetes' ids; the same under the ids of earlier builds; Ed25519.
+/// The signing keys: an inherited one; the ES256 keys under Kubernetes' ids; the same under the ids
+/// of earlier builds; Ed25519.
 pub struct DerivedTokenKeys {
     pairs: Vec<SigningKey>,
     /// Their public keys, in the same order.
@@ -34,7 +36,8 @@ pub struct DerivedTokenKeys {
     /// The place of the first key with an id of earlier builds.
     first_earlier: usize,
     has_inherited: bool,
-    /// Off by default: the release `85543dd` knows only its own ids, kube-apiserver only Kubernetes', and a token has one.
+    /// Off by default: the release `85543dd` knows only its own ids, kube-apiserver only
+    /// Kubernetes', and a token has one.
     prefers_kubernetes_ids: bool,
     /// Those of other signers.
     external: PublicKeys,
@@ -52,7 +55,8 @@ impl DerivedTokenKeys {
     /// Derives the keys.
     ///
     /// # Errors
-    /// When the keyring holds a key that none can be derived from, or the inherited key is of another kind.
+    /// When the keyring holds a key that none can be derived from, or the inherited key is of
+    /// another kind.
     pub fn from_keyring(
         keyring: &Keyring,
         inherited: Option<&rcgen::KeyPair>,
@@ -88,7 +92,8 @@ impl DerivedTokenKeys {
         Self { external, ..self }
     }
 
-    /// Sets whether new tokens name a derived key by Kubernetes' id, as soon as all masters know it.
+    /// Sets whether new tokens name a derived key by Kubernetes' id, as soon as all masters know
+    /// it.
     pub fn with_kubernetes_ids(self, prefers_kubernetes_ids: bool) -> Self {
         Self { prefers_kubernetes_ids, ..self }
     }

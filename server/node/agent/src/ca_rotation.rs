@@ -1,4 +1,5 @@
-//! A node's part in a rotation of the CA: it takes the CAs to trust from the masters, and records in its Node how far it is.
+//! A node's part in a rotation of the CA: it takes the CAs to trust from the masters, and records
+//! in its Node how far it is.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,11 +12,13 @@ use tokio::sync::watch;
 use trireme_pki::protocol::{CA_PATH, CaStatus, NodeCredentials};
 use trireme_pki::{tls, write_public};
 
-/// Between two questions to a master: as often as the node renews its lease. A rotation waits a few of these.
+/// Between two questions to a master: as often as the node renews its lease. A rotation waits a few
+/// of these.
 const PERIOD: Duration = Duration::from_secs(10);
 /// Until the first record is written: the Node is created soon after the start.
 const FIRST_PERIOD: Duration = Duration::from_secs(2);
-/// The record is written again after so many periods, for the Node may have been deleted and created again.
+/// The record is written again after so many periods, for the Node may have been deleted and
+/// created again.
 const RECORD_EVERY: u32 = 360;
 
 const ANNOTATION: &str = NodeCredentials::ANNOTATION;

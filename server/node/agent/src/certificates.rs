@@ -1,6 +1,8 @@
-//! A node's certificates: got with a token (TLS bootstrapping), and renewed by CertificateSigningRequests.
+//! A node's certificates: got with a token (TLS bootstrapping), and renewed by
+//! CertificateSigningRequests.
 //!
-//! Each request is for a new key: an old one may be in other hands, with a revoked certificate or the key of an earlier CA.
+//! Each request is for a new key: an old one may be in other hands, with a revoked certificate or
+//! the key of an earlier CA.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -29,20 +31,23 @@ const SERVING: &str = "kubelet-serving";
 const RENEW_AT_PERCENT: i64 = 70;
 /// Between two looks at a certificate's age: the shortest lives ten minutes.
 const CHECK_PERIOD: Duration = Duration::from_secs(30);
-/// How long a node with a token and a certificate waits at its start to learn whether that is revoked: masters may be down.
+/// How long a node with a token and a certificate waits at its start to learn whether that is
+/// revoked: masters may be down.
 const REFUSAL_LIMIT: Duration = Duration::from_secs(2);
 
 /// How a node gets its certificates.
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "certificates")]
 pub struct Flags {
-    /// Join token from `trireme cluster add-node`. Used only if the node has no valid certificate for this cluster.
+    /// Join token from `trireme cluster add-node`. Used only if the node has no valid certificate
+    /// for this cluster.
     #[arg(long, env = "TRIREME_NODE_TOKEN", hide_env_values = true)]
     token: Option<NodeToken>,
     /// Requested lifetime of the node's certificates: 7d, or seconds.
     #[arg(long, default_value_t = 7 * 86_400, value_name = "TIME", value_parser = ttl_s)]
     certificate_ttl_s: i32,
-    /// Request the serving certificate from the cluster instead of self-signing it. An administrator must approve.
+    /// Request the serving certificate from the cluster instead of self-signing it. An
+    /// administrator must approve.
     #[arg(long)]
     rotate_server_certificates: bool,
 }
@@ -67,7 +72,8 @@ pub struct NodeCertificates {
 }
 
 impl NodeCertificates {
-    /// Joins the cluster with the token, unless the node has a certificate of that cluster which is neither expired nor revoked.
+    /// Joins the cluster with the token, unless the node has a certificate of that cluster which is
+    /// neither expired nor revoked.
     pub async fn open(
         node: String,
         api: Vec<String>,
@@ -213,7 +219,8 @@ impl NodeCertificates {
         let errors = if names.is_empty() { &CLIENT_RENEWAL_ERRORS } else { &SERVER_RENEWAL_ERRORS };
         errors.add([], 0);
         let read = |path: &Path| entries(&std::fs::read_to_string(path).unwrap_or_default());
-        // A certificate that arrives postdated shows that this node's clock is behind, and another one would not help.
+        // A certificate that arrives postdated shows that this node's clock is behind, and another
+        // one would not help.
         let mut arrived_postdated = false;
         loop {
             let issuer = read(&certificate_file(&stem)).into_iter().next().map(|leaf| leaf.issuer);
@@ -221,7 +228,8 @@ impl NodeCertificates {
                 signer.borrow_and_update().as_ref().is_some_and(|it| Some(it) != issuer.as_ref());
             let is_of_retired_ca =
                 is_of_earlier_ca && read(&self.ca).into_iter().all(|ca| Some(ca.subject) != issuer);
-            // For the client certificate the masters decide, because the clock that is wrong may be this node's.
+            // For the client certificate the masters decide, because the clock that is wrong may be
+            // this node's.
             let is_postdated = !is_past(&stem, 0)
                 && if names.is_empty() {
                     self.is_refused().await.unwrap_or(false)
@@ -253,7 +261,8 @@ impl NodeCertificates {
     }
 }
 
-/// Earlier releases look for the files of `a.b` under the name `a`. With these links they find them after a downgrade.
+/// Earlier releases look for the files of `a.b` under the name `a`. With these links they find them
+/// after a downgrade.
 fn link_short_names(stem: &Path) {
     let links = ["crt", "key"].map(|ending| stem.with_extension(ending));
     if links.iter().any(|link| link.exists()) {
@@ -297,7 +306,8 @@ pub fn client_reloader(
     }
 }
 
-/// Exchanges the node's certificate, which has expired or is of a retired CA, for a short one, which is due for a regular renewal.
+/// Exchanges the node's certificate, which has expired or is of a retired CA, for a short one,
+/// which is due for a regular renewal.
 async fn renew_expired(api: &[String], ca: &Path, stem: &Path) -> Result<()> {
     let ca_pem = trireme_pki::read_file(ca)?;
     let expired = CertifiedKey::read(stem)?;

@@ -1,6 +1,8 @@
-//! TLS bootstrapping: a node gets its first certificate with a token, unless another machine has its name.
+//! TLS bootstrapping: a node gets its first certificate with a token, unless another machine has
+//! its name.
 //!
-//! The check of the name prevents an accident, such as two machines from one image. It does not restrict the holder of a token.
+//! The check of the name prevents an accident, such as two machines from one image. It does not
+//! restrict the holder of a token.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
@@ -28,7 +30,8 @@ const REQUESTS: &str = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 const POLL_MIN: Duration = Duration::from_millis(100);
 /// The wait doubles up to this, since a person may have to approve.
 const POLL_MAX: Duration = Duration::from_secs(30);
-/// For a distant master to send its CA, after two others did not answer. A node must also start while all are down.
+/// For a distant master to send its CA, after two others did not answer. A node must also start
+/// while all are down.
 const CA_LIMIT: Duration = Duration::from_secs(10);
 
 /// The cluster has a Node of this name, which is another machine.
@@ -66,14 +69,16 @@ pub fn check_name(node: &Node) -> Result<(), NameTaken> {
     Ok(())
 }
 
-/// Whether this machine has an address. Binding alone proves nothing under `ip_nonlocal_bind`; connecting sends no packet.
+/// Whether this machine has an address. Binding alone proves nothing under `ip_nonlocal_bind`;
+/// connecting sends no packet.
 pub fn is_local(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0))
         .and_then(|socket| socket.connect(SocketAddr::new(address, 1)))
         .is_ok()
 }
 
-/// The CAs of the token's cluster, if that answers and has none of the `trusted` ones. A token from before a rotation gives `None`.
+/// The CAs of the token's cluster, if that answers and has none of the `trusted` ones. A token from
+/// before a rotation gives `None`.
 pub async fn other_ca(token: &NodeToken, api: &[String], trusted: &str) -> Option<String> {
     if token.trusts(trusted) {
         return None;

@@ -1,4 +1,5 @@
-//! The masters that a node has heard of, kept in a file: it finds the cluster after a restart when those of `--api` are gone.
+//! The masters that a node has heard of, kept in a file: it finds the cluster after a restart when
+//! those of `--api` are gone.
 
 use std::path::{Path, PathBuf};
 

@@ -37,7 +37,8 @@ pub struct Args {
     /// Where the configuration lies.
     #[command(flatten)]
     _config: trireme_process::config_file::ConfigFile,
-    /// KubeletConfiguration with values for flags that are not set otherwise. --config also accepts one.
+    /// KubeletConfiguration with values for flags that are not set otherwise. --config also accepts
+    /// one.
     #[arg(long, value_name = "FILE")]
     kubelet_config: Option<PathBuf>,
     /// Simulate pods without running containers.

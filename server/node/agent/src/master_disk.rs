@@ -1,4 +1,5 @@
-//! The disk of the master on this machine, from its settings. The node frees space there before that master refuses writes.
+//! The disk of the master on this machine, from its settings. The node frees space there before
+//! that master refuses writes.
 
 use api_schema::yaml::{self, PlainScalars};
 use raft_node::Limits;
@@ -8,7 +9,8 @@ use trireme_process::size_flag;
 /// Where the installer and the packaged unit keep a master's settings.
 const SETTINGS: &str = "/etc/trireme/server.yaml";
 
-/// `None` without such a master. The file is read each time, because a master is reconfigured while its node runs.
+/// `None` without such a master. The file is read each time, because a master is reconfigured while
+/// its node runs.
 pub fn read() -> Option<MasterDisk> {
     parse(&std::fs::read(SETTINGS).ok()?)
 }

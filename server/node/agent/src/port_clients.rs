@@ -1,5 +1,6 @@
-//! Clients of the node's port that show a certificate: a master says whether it is revoked, before the first request and for as
-//! long as the connection lasts. A node without such a client asks nothing.
+//! Clients of the node's port that show a certificate: a master says whether it is revoked, before
+//! the first request and for as long as the connection lasts. A node without such a client asks
+//! nothing.
 
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ const RETRY: Duration = Duration::from_millis(500);
 /// Between two questions to masters of an earlier build, which do not wait for a change.
 const EARLIER_BUILD_RETRY: Duration = Duration::from_secs(30);
 
-/// The client of a connection whose handshake is over. A certificate about which no master answers counts as revoked.
+/// The client of a connection whose handshake is over. A certificate about which no master answers
+/// counts as revoked.
 pub async fn identify(masters: Client, stream: TlsStream<TcpStream>) -> PortClient {
     let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let Some(certificate) =
@@ -54,7 +56,8 @@ pub async fn identify(masters: Client, stream: TlsStream<TcpStream>) -> PortClie
     PortClient { stream: Box::new(stream), identity: Box::new(identity) }
 }
 
-/// Whether a certificate is revoked. With a `known` answer it waits for another one, or for some time.
+/// Whether a certificate is revoked. With a `known` answer it waits for another one, or for some
+/// time.
 async fn ask(masters: &Client, certificate: &Certificate, known: Option<bool>) -> Result<bool> {
     let check = api_json::to_value(&RevocationCheck { certificate: certificate.clone(), known })?;
     match masters.create(REVOCATION_CHECK_PATH, &check).await {

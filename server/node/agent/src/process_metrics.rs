@@ -1,4 +1,5 @@
-//! The metrics of a real node's process: its resources, its requests to the API, and its certificates.
+//! The metrics of a real node's process: its resources, its requests to the API, and its
+//! certificates.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -71,7 +72,8 @@ pub fn write(page: &mut Page) {
     REQUEST_TIMES.write(page);
 }
 
-/// The same, and the certificates in two files: the node's, and that of its port if the cluster has signed one.
+/// The same, and the certificates in two files: the node's, and that of its port if the cluster has
+/// signed one.
 pub fn with_certificates([client, server]: [PathBuf; 2]) -> Source {
     Arc::new(move |page: &mut Page| {
         write(page);

@@ -33,7 +33,8 @@ pub struct Flags {
     pub network: server_network::Flags,
 }
 
-/// Runs the node until `stop` turns true. Its containers go on, unless the machine is shutting down.
+/// Runs the node until `stop` turns true. Its containers go on, unless the machine is shutting
+/// down.
 pub async fn run(
     flags: Flags,
     certificates: NodeCertificates,

@@ -1,6 +1,8 @@
-//! Mirrors and logins of image registries for the whole cluster: k3s' `registries.yaml`, in a Secret that every node follows.
+//! Mirrors and logins of image registries for the whole cluster: k3s' `registries.yaml`, in a
+//! Secret that every node follows.
 //!
-//! The node writes containerd's `hosts.toml` files, and the logins in Docker's format. Files that an administrator has written stay.
+//! The node writes containerd's `hosts.toml` files, and the logins in Docker's format. Files that
+//! an administrator has written stay.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
@@ -172,14 +174,16 @@ impl Registries {
         mirrors.chain(self.configs.iter().flat_map(BTreeMap::keys).map(|key| registry_of(key)))
     }
 
-    /// All registries and mirrors that the file names. No other gets a login: any pod can name any registry.
+    /// All registries and mirrors that the file names. No other gets a login: any pod can name any
+    /// registry.
     fn hosts(&self) -> impl Iterator<Item = &str> {
         let mirrors =
             self.names().flat_map(|name| self.endpoints(name)).map(|endpoint| endpoint.host);
         self.names().chain(mirrors).filter(|host| *host != "*").map(registry_at)
     }
 
-    /// As in k3s, a registry with a login or TLS settings of its own does not use the mirrors of `*`.
+    /// As in k3s, a registry with a login or TLS settings of its own does not use the mirrors of
+    /// `*`.
     fn mirror(&self, name: &str) -> Option<&Mirror> {
         let find = |name| self.mirrors.as_ref()?.get(name)?.as_ref();
         let is_private = self
@@ -206,7 +210,8 @@ impl Registries {
         self.own_config(host).or_else(|| self.own_config("*"))
     }
 
-    /// The registry's `hosts.toml`, after that of its alias if it has a rewrite. Each comes with its registry's name.
+    /// The registry's `hosts.toml`, after that of its alias if it has a rewrite. Each comes with
+    /// its registry's name.
     fn hosts_files(&self, name: &str) -> Result<Vec<(String, String)>> {
         let head = MARK.to_owned() + &self.tls_keys(name)?;
         let mut mirrors = self.endpoints(name);

@@ -1,6 +1,7 @@
 //! The first process of a pod: it holds the namespaces until the runtime kills it.
 //!
-//! It uses no C library, so its image is this one small file and a node needs no registry to start a pod.
+//! It uses no C library, so its image is this one small file and a node needs no registry to start
+//! a pod.
 
 #![no_std]
 #![no_main]

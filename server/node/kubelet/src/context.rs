@@ -109,11 +109,14 @@ pub struct Context {
     pub pull_records: PullRecords,
     /// Whether image archives that the agent found at its start are still being imported.
     pub awaits_archives: watch::Sender<bool>,
-    /// The ids of the images in the present archives. `None` while that is unknown, as with another runtime.
+    /// The ids of the images in the present archives. `None` while that is unknown, as with another
+    /// runtime.
     pub archived_images: Mutex<Option<BTreeSet<String>>>,
-    /// When each image was last used, or else first found, by its id. As in the kubelet, a restart forgets this.
+    /// When each image was last used, or else first found, by its id. As in the kubelet, a restart
+    /// forgets this.
     pub image_uses: Mutex<BTreeMap<String, Instant>>,
-    /// Notified when a container has started or ended. The runtime is then asked more often for a while.
+    /// Notified when a container has started or ended. The runtime is then asked more often for a
+    /// while.
     pub containers_changed: Notify,
 }
 

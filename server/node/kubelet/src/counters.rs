@@ -1,4 +1,5 @@
-//! The events that a node counts as they happen, under the kubelet's names. `monitoring` serves them.
+//! The events that a node counts as they happen, under the kubelet's names. `monitoring` serves
+//! them.
 
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
@@ -7,7 +8,8 @@ use api_types::core::{ContainerStateTerminated, Pod};
 use server_node_metrics::{Counter, DEFAULT_BOUNDS, Distribution, Histogram, Page};
 use server_pod_planner::spec::containers::Role;
 
-/// The kubelet's bounds, in seconds: of calls to the runtime, of the start of pods, and of work on volumes.
+/// The kubelet's bounds, in seconds: of calls to the runtime, of the start of pods, and of work on
+/// volumes.
 const RUNTIME_BOUNDS: &[f64] = &[
     0.005,
     0.0125,

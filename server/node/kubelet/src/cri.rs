@@ -19,7 +19,8 @@ include!(concat!(env!("OUT_DIR"), "/cri.rs"));
 pub const POD_UID_LABEL: &str = "io.kubernetes.pod.uid";
 /// An image of many gigabytes over a slow link is pulled within this.
 const PULL_LIMIT: Duration = Duration::from_secs(3600);
-/// Where runtimes keep what the network plugins have answered, in files that are named after the sandbox.
+/// Where runtimes keep what the network plugins have answered, in files that are named after the
+/// sandbox.
 const CNI_RESULTS: &str = "/var/lib/cni/results";
 
 impl From<&str> for Id {
@@ -124,7 +125,8 @@ impl Runtime {
         Ok(runtime)
     }
 
-    /// Whether the runtime has a feature. containerd ignores what it lacks without an error, so its version decides.
+    /// Whether the runtime has a feature. containerd ignores what it lacks without an error, so its
+    /// version decides.
     pub fn has(&self, feature: Feature) -> bool {
         self.version.runtime_name != "containerd"
             || release(&self.version.runtime_version) >= feature.since()
@@ -215,8 +217,9 @@ impl Runtime {
         Ok(status.handlers)
     }
 
-    /// Calls `notify` shortly before or after each change of a sandbox's or container's state, until the connection ends. Only
-    /// containerd has this service. CRI's own events are missing in its release 1.6, and go to a single reader in 1.7.
+    /// Calls `notify` shortly before or after each change of a sandbox's or container's state,
+    /// until the connection ends. Only containerd has this service. CRI's own events are missing in
+    /// its release 1.6, and go to a single reader in 1.7.
     pub async fn follow_changes(&self, notify: impl Fn()) -> Result<()> {
         // Not `/tasks/exit`, which the commands of probes cause too.
         let topics = ["/containers/create", "/tasks/start", "/tasks/delete", "/containers/delete"];
@@ -404,8 +407,9 @@ fn selector(pod_uid: Option<&str>) -> HashMap<String, String> {
     pod_uid.map(|uid| (POD_UID_LABEL.to_owned(), uid.to_owned())).into_iter().collect()
 }
 
-/// Removes a sandbox's results that are not whole, and tells whether it had any. The runtime does not sync these files, so a
-/// power cut leaves empty ones, and with one it can never take the sandbox's network down.
+/// Removes a sandbox's results that are not whole, and tells whether it had any. The runtime does
+/// not sync these files, so a power cut leaves empty ones, and with one it can never take the
+/// sandbox's network down.
 fn remove_torn_results(folder: &Path, sandbox_id: &str) -> bool {
     let is_torn = |file: &Path| {
         fs::read(file).is_ok_and(|bytes| api_json::from_slice::<api_json::Value>(&bytes).is_err())

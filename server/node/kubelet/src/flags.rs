@@ -18,7 +18,8 @@ use server_pod_planner::spec::swap::SwapBehavior;
 
 use crate::resources::flags::ResourceFlags;
 
-/// Sockets and state of the agent's own containerd. Short, as paths of sockets must be, and empty after a boot.
+/// Sockets and state of the agent's own containerd. Short, as paths of sockets must be, and empty
+/// after a boot.
 pub const RUN_DIR: &str = "/run/trireme";
 
 /// Where network plugins install their configurations, and their programs.
@@ -28,7 +29,8 @@ const STANDARD_CNI_DIRS: [&str; 2] = ["/etc/cni/net.d", "/opt/cni/bin"];
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "kubelet")]
 pub struct Flags {
-    /// Directory for volumes, images and plugin sockets. CSI drivers and device plugins expect the default.
+    /// Directory for volumes, images and plugin sockets. CSI drivers and device plugins expect the
+    /// default.
     #[arg(long, default_value = "/var/lib/kubelet", value_parser = absolute)]
     pub root_dir: PathBuf,
     /// Directory for container logs. Its sibling `containers` has links for log collectors.
@@ -58,13 +60,16 @@ pub struct Flags {
     /// Whether the node's API serves /var/log at /logs/.
     #[arg(long, default_value_t = true, action = ArgAction::Set)]
     pub enable_system_log_handler: bool,
-    /// Where the runtime looks for CNI configurations. [default: /etc/cni/net.d with another runtime or network plugin]
+    /// Where the runtime looks for CNI configurations. [default: /etc/cni/net.d with another
+    /// runtime or network plugin]
     #[arg(long, value_name = "DIRECTORY", value_parser = absolute)]
     pub cni_conf_dir: Option<PathBuf>,
-    /// Where the runtime looks for CNI plugins. [default: /opt/cni/bin with another runtime or network plugin]
+    /// Where the runtime looks for CNI plugins. [default: /opt/cni/bin with another runtime or
+    /// network plugin]
     #[arg(long, value_name = "DIRECTORY", value_parser = absolute)]
     pub cni_bin_dir: Option<PathBuf>,
-    /// cgroupfs or systemd, for the agent's own containerd; another runtime has its own setting. [default: cgroupfs]
+    /// cgroupfs or systemd, for the agent's own containerd; another runtime has its own setting.
+    /// [default: cgroupfs]
     #[arg(long, value_name = "DRIVER")]
     pub cgroup_driver: Option<CgroupDriver>,
     /// The cgroup that holds all pods.
@@ -85,7 +90,8 @@ pub struct Flags {
     /// Maximum number of processes and threads per pod; -1 for no limit.
     #[arg(long, default_value_t = -1, value_name = "NUMBER", allow_negative_numbers = true)]
     pub pod_max_pids: i64,
-    /// NoSwap, or LimitedSwap: with cgroup v2, containers of Burstable pods get swap in proportion to their memory request.
+    /// NoSwap, or LimitedSwap: with cgroup v2, containers of Burstable pods get swap in proportion
+    /// to their memory request.
     #[arg(long, default_value = "NoSwap", value_name = "BEHAVIOR")]
     pub swap_behavior: SwapBehavior,
     /// Refuse to start on a machine with swap.
@@ -122,7 +128,8 @@ pub struct Flags {
     /// How long to keep the data of deleted local volumes, for `trireme undo`.
     #[arg(long, default_value = "24h", value_name = "TIME", value_parser = api_duration::flag::duration)]
     pub keep_deleted_volumes: Duration,
-    /// Disk usage in percent above which deleted volumes are removed early, oldest first. [default: only in place of an eviction or a full master]
+    /// Disk usage in percent above which deleted volumes are removed early, oldest first. [default:
+    /// only in place of an eviction or a full master]
     #[arg(long, value_parser = clap::value_parser!(u8).range(..=100))]
     pub deleted_volumes_high_threshold: Option<u8>,
     /// A container's log is rotated at this size.
@@ -151,7 +158,8 @@ pub struct Flags {
     /// The machine's resolver configuration.
     #[arg(long, default_value = "/etc/resolv.conf")]
     pub resolv_conf: PathBuf,
-    /// Public addresses of this machine, also behind NAT. Load balancers serve on them, and publish them in place of --node-ip.
+    /// Public addresses of this machine, also behind NAT. Load balancers serve on them, and publish
+    /// them in place of --node-ip.
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', value_parser = external_ip, conflicts_with = "cloud_provider")]
     pub node_external_ip: Vec<IpAddr>,
     /// With `external`, a cloud controller manager initializes the node and sets its addresses.
@@ -184,7 +192,8 @@ impl Flags {
         )
     }
 
-    /// Has the runtime look where other network plugins install themselves, unless one is configured in the agent's own folder.
+    /// Has the runtime look where other network plugins install themselves, unless one is
+    /// configured in the agent's own folder.
     pub fn use_standard_cni_dirs(&mut self) {
         let mut own =
             std::fs::read_dir(self.root_dir.join("cni/net.d")).into_iter().flatten().flatten();

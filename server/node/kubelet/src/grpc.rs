@@ -42,7 +42,8 @@ pub fn code(error: &anyhow::Error) -> Option<tonic::Code> {
     error.downcast_ref::<CallError>().map(|error| error.0.code())
 }
 
-/// The code of a call that the server itself has refused. A broken connection gets a code too, but has a cause.
+/// The code of a call that the server itself has refused. A broken connection gets a code too, but
+/// has a cause.
 pub fn refusal(error: &anyhow::Error) -> Option<tonic::Code> {
     let status = &error.downcast_ref::<CallError>()?.0;
     std::error::Error::source(status).is_none().then(|| status.code())
@@ -112,7 +113,8 @@ impl Answers {
     }
 }
 
-/// Opens a connection that makes no call. The result ends with it, and so tells without polling that the server has gone.
+/// Opens a connection that makes no call. The result ends with it, and so tells without polling
+/// that the server has gone.
 pub async fn hold_open(socket: &Path) -> Result<BoxFuture<'static, ()>> {
     let stream = TokioIo::new(UnixStream::connect(socket).await?);
     let handshake = hyper::client::conn::http2::handshake::<_, _, tonic::body::Body>(
@@ -138,7 +140,8 @@ pub fn require_method(method: &str, known: &[&str]) -> Result<(), tonic::Status>
     }
 }
 
-/// Serves unary calls at a new Unix socket. Without one the node runs on: a long `--root-dir` makes too long a path.
+/// Serves unary calls at a new Unix socket. Without one the node runs on: a long `--root-dir` makes
+/// too long a path.
 pub async fn serve(socket: &Path, handler: Handler) {
     let _ = std::fs::remove_file(socket);
     let listener = match UnixListener::bind(socket) {
@@ -181,7 +184,8 @@ fn answer(
     Box::pin(async move { Ok(tonic::server::Grpc::new(Encoded).unary(service, request).await) })
 }
 
-/// A codec of encoded messages: with it tonic's client is compiled once, not for each pair of messages.
+/// A codec of encoded messages: with it tonic's client is compiled once, not for each pair of
+/// messages.
 struct Encoded;
 
 impl tonic::codec::Codec for Encoded {

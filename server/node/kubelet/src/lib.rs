@@ -1,8 +1,9 @@
 //! The kubelet's job: runs the pods of one node through a container runtime (CRI).
 //!
-//! `server-pod-planner` decides; this crate speaks to the runtime, the kernel, the files and the API. Each pod has a worker
-//! (`pods/worker.rs`) that observes, asks for the next step, and carries it out. The runtime and the pods' folders hold all
-//! state, so the agent can be killed at any instant.
+//! `server-pod-planner` decides; this crate speaks to the runtime, the kernel, the files and the
+//! API. Each pod has a worker (`pods/worker.rs`) that observes, asks for the next step, and carries
+//! it out. The runtime and the pods' folders hold all state, so the agent can be killed at any
+//! instant.
 
 mod cluster;
 mod containerd;
@@ -59,7 +60,8 @@ impl Kubelet {
     /// Starts the runtime where it is the agent's own, registers the node and runs its pods.
     ///
     /// # Errors
-    /// When the port is taken, or runtime or cgroups cannot be used. That no master answers is no error.
+    /// When the port is taken, or runtime or cgroups cannot be used. That no master answers is no
+    /// error.
     #[inline(never)] // Boxed, to be compiled in this crate alone.
     pub fn start(options: Options, tls: ServerTls) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
@@ -115,7 +117,8 @@ pub async fn check_machine(flags: &Flags) -> Result<()> {
     }
 }
 
-/// Removes what a stopped agent has left running: containers, mounts, cgroups and its containerd. Images and data stay.
+/// Removes what a stopped agent has left running: containers, mounts, cgroups and its containerd.
+/// Images and data stay.
 ///
 /// # Errors
 /// When the runtime refuses, or a mount is busy.

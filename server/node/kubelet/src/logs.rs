@@ -1,4 +1,5 @@
-//! Containers' log files: reading, rotation, and the links that collectors follow. A record is a line `TIME stdout|stderr F|P TEXT`; `P` marks a part of a line.
+//! Containers' log files: reading, rotation, and the links that collectors follow. A record is a
+//! line `TIME stdout|stderr F|P TEXT`; `P` marks a part of a line.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Seek, SeekFrom};
@@ -53,9 +54,11 @@ impl Reader {
         })
     }
 
-    /// The selected text of the next records, which may be empty; `None` at the present end of the log.
+    /// The selected text of the next records, which may be empty; `None` at the present end of the
+    /// log.
     pub fn read(&mut self) -> io::Result<Option<Vec<u8>>> {
-        // Looked at first: the runtime has finished with the old file once it has written to the new one.
+        // Looked at first: the runtime has finished with the old file once it has written to the
+        // new one.
         let inode = self.file.get_ref().metadata()?.ino();
         let rotated =
             self.path.metadata().is_ok_and(|present| present.ino() != inode && present.len() > 0);
@@ -93,7 +96,8 @@ impl Reader {
     }
 }
 
-/// A time with nine decimals, so that lines are aligned and sort by it. The runtime leaves out zeros at the end.
+/// A time with nine decimals, so that lines are aligned and sort by it. The runtime leaves out
+/// zeros at the end.
 fn with_nanoseconds(time: &str) -> String {
     let Some((seconds, rest)) = time.split_at_checked("2006-01-02T15:04:05".len()) else {
         return time.to_owned();
@@ -122,7 +126,8 @@ fn tail_offset(file: &File, mut lines: u64) -> io::Result<u64> {
     Ok(0)
 }
 
-/// Moves a log aside, and compresses the earlier files. The runtime writes to the moved file until it is told to reopen. Blocks.
+/// Moves a log aside, and compresses the earlier files. The runtime writes to the moved file until
+/// it is told to reopen. Blocks.
 pub fn rotate(log: &Path, now_us: i64) -> io::Result<()> {
     let earlier = rotated(log);
     let (old, kept) = earlier.split_at(earlier.len().saturating_sub(ROTATED_KEPT - 1));

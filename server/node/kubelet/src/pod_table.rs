@@ -51,7 +51,8 @@ pub struct VolumePlugin {
 pub struct PodHandle {
     /// The pod to run.
     pub desired: watch::Sender<Pod>,
-    /// The API's object that gets its status: the pod, or the mirror of a static pod. `None` while there is none.
+    /// The API's object that gets its status: the pod, or the mirror of a static pod. `None` while
+    /// there is none.
     pub stored: watch::Sender<Option<Pod>>,
     pub report: watch::Sender<Arc<Report>>,
     /// Set when its source no longer has it: the worker then leaves nothing behind.
@@ -132,7 +133,8 @@ impl PodHandle {
         let _ = self.report.subscribe().wait_for(|report| report.observed.released).await;
     }
 
-    /// Waits until it is released, or until that has failed: a driver may keep a volume or a claim for ever.
+    /// Waits until it is released, or until that has failed: a driver may keep a volume or a claim
+    /// for ever.
     pub async fn stopped(&self) {
         let has_failed = |report: &Report| {
             report.grace_ends_us.is_some() && report.observed.failures.contains_key(&Target::Pod)

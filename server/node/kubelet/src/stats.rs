@@ -18,9 +18,11 @@ use crate::summary::{
     self, CpuStats, FsStats, MemoryStats, NodeStats, PodReference, PodStats, Summary,
 };
 
-/// A rate is taken over this time at least, however often clients ask: shorter spans are mostly noise.
+/// A rate is taken over this time at least, however often clients ask: shorter spans are mostly
+/// noise.
 const RATE_SPAN_MIN_US: i64 = 1_000_000;
-/// And over this time at most: a little more than the period of autoscalers, whose requests then need no sample of their own.
+/// And over this time at most: a little more than the period of autoscalers, whose requests then
+/// need no sample of their own.
 const RATE_SPAN_MAX_US: i64 = 20_000_000;
 /// The key of the node's own sample.
 const NODE: &str = "";
@@ -41,8 +43,8 @@ struct Sample {
 }
 
 impl Sampler {
-    /// The Summary, with the rates of the last seconds. Nothing is sampled while nobody asks, so a request after a pause
-    /// takes two samples.
+    /// The Summary, with the rates of the last seconds. Nothing is sampled while nobody asks, so a
+    /// request after a pause takes two samples.
     pub async fn recent_summary(&mut self, context: &Context) -> Result<Summary> {
         if !self
             .0

@@ -1,4 +1,5 @@
-//! The kubelet's Summary, which `/stats/summary` serves: usage of the node, its pods and their containers.
+//! The kubelet's Summary, which `/stats/summary` serves: usage of the node, its pods and their
+//! containers.
 
 use serde::Serialize;
 
@@ -52,7 +53,8 @@ pub struct CpuStats {
     pub time: String,
     pub usage_nano_cores: i64,
     pub usage_core_nano_seconds: i64,
-    /// The time that `usage_nano_cores` is the mean of. The kubelet has no such field; the masters' metrics API reads it.
+    /// The time that `usage_nano_cores` is the mean of. The kubelet has no such field; the masters'
+    /// metrics API reads it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window_milliseconds: Option<i64>,
 }

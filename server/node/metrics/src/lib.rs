@@ -1,8 +1,10 @@
-//! A node's metrics in Prometheus' text format: counters and histograms, and the page that a scrape assembles.
+//! A node's metrics in Prometheus' text format: counters and histograms, and the page that a scrape
+//! assembles.
 //!
-//! The names are the kubelet's, cAdvisor's and kube-proxy's. `prometheus-client` cannot write them: it speaks OpenMetrics, where
-//! every counter ends in `_total`. A process runs one real node, so what counts events is a `static` beside the code that counts.
-//! All else is computed during the scrape.
+//! The names are the kubelet's, cAdvisor's and kube-proxy's. `prometheus-client` cannot write them:
+//! it speaks OpenMetrics, where every counter ends in `_total`. A process runs one real node, so
+//! what counts events is a `static` beside the code that counts. All else is computed during the
+//! scrape.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -57,7 +59,8 @@ impl Page {
         write_sample(text, [name, "_count"], labels, None, count as f64);
     }
 
-    /// The text, a family at a time: the page of a full node has megabytes, which are not copied again.
+    /// The text, a family at a time: the page of a full node has megabytes, which are not copied
+    /// again.
     pub fn into_chunks(self) -> impl Iterator<Item = String> + Send {
         self.families.into_iter().map(|(_, text)| text)
     }

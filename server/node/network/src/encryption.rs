@@ -1,7 +1,7 @@
 //! The keys and peers of a WireGuard tunnel.
 //!
-//! A node's private key is drawn for the link and lives in the kernel alone, so it lasts until the next boot. The public key is an
-//! annotation of the Node, which no other node may write.
+//! A node's private key is drawn for the link and lives in the kernel alone, so it lasts until the
+//! next boot. The public key is an annotation of the Node, which no other node may write.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -22,7 +22,8 @@ const PUBLISH_LIMIT: Duration = Duration::from_secs(5);
 
 pub type Peers = BTreeMap<Key, Peer>;
 
-/// The peers for subnets, each with its node's address and annotation. A node without a valid key gets no packets.
+/// The peers for subnets, each with its node's address and annotation. A node without a valid key
+/// gets no packets.
 pub fn peers<'a>(subnets: impl Iterator<Item = (IpNet, IpAddr, &'a str)>) -> Peers {
     let mut peers = Peers::new();
     for (subnet, address, key) in subnets {

@@ -1,7 +1,8 @@
-//! A node's network: CNI plugin, routes to other nodes, service proxy, NetworkPolicies, DNS, and load balancers' addresses.
+//! A node's network: CNI plugin, routes to other nodes, service proxy, NetworkPolicies, DNS, and
+//! load balancers' addresses.
 //!
-//! `server-rule-planner` decides; this crate speaks to the API, the kernel and the sockets. Links, routes and rules outlive the agent,
-//! so pods keep their connections while it restarts.
+//! `server-rule-planner` decides; this crate speaks to the API, the kernel and the sockets. Links,
+//! routes and rules outlive the agent, so pods keep their connections while it restarts.
 
 mod clock;
 mod cni;
@@ -88,7 +89,8 @@ impl Network {
     }
 }
 
-/// Drops the kernel's refusals of DNS queries during the restart of an agent. The rules of 0.4.0 and earlier let them pass.
+/// Drops the kernel's refusals of DNS queries during the restart of an agent. The rules of 0.4.0
+/// and earlier let them pass.
 pub async fn without_dns_refusals<T>(restart: impl Future<Output = T>) -> T {
     for (family, table) in UPGRADE_TABLES {
         // The kernel may lack a family, and no failure is a reason to stop an upgrade.
@@ -109,8 +111,8 @@ async fn delete_upgrade_tables() {
     }
 }
 
-/// Why the restarted agent of this machine has not loaded its rules or started its DNS server. Its Node stays Ready meanwhile, because
-/// the earlier rules still serve the pods.
+/// Why the restarted agent of this machine has not loaded its rules or started its DNS server. Its
+/// Node stays Ready meanwhile, because the earlier rules still serve the pods.
 ///
 /// # Errors
 /// When the agent's record cannot be read.

@@ -1,6 +1,7 @@
 //! Routes to the pods of other nodes, and the tunnel: VXLAN or WireGuard.
 //!
-//! Nothing is learned or flooded: the MAC address of a VXLAN tunnel's end follows from its node's address, so the Node objects say all.
+//! Nothing is learned or flooded: the MAC address of a VXLAN tunnel's end follows from its node's
+//! address, so the Node objects say all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -82,8 +83,8 @@ impl Routes {
         self.netlink.set_addresses(self.tunnel, &addresses).await.context(TUNNEL)
     }
 
-    /// Compares with the kernel: removes what an earlier agent has left, and forgets the routes of which a part is gone or
-    /// changed, for `update` to add them again.
+    /// Compares with the kernel: removes what an earlier agent has left, and forgets the routes of
+    /// which a part is gone or changed, for `update` to add them again.
     pub async fn check(&mut self) -> Result<()> {
         self.set_up_tunnel().await?;
         let (netlink, tunnel, wanted) = (self.netlink.clone(), self.tunnel, self.wanted());
@@ -117,7 +118,8 @@ impl Routes {
         Ok(())
     }
 
-    /// Restores what the kernel does not announce with the routes: the firewalls' exceptions, and by the next `update` WireGuard's peers.
+    /// Restores what the kernel does not announce with the routes: the firewalls' exceptions, and
+    /// by the next `update` WireGuard's peers.
     pub async fn refresh(&mut self) {
         self.encryption = None;
         if self.state.take_foreign_changes()
@@ -243,7 +245,8 @@ impl Routes {
     }
 }
 
-/// The index of the tunnel's link. It is made when it is missing, or was made for another address or mode.
+/// The index of the tunnel's link. It is made when it is missing, or was made for another address
+/// or mode.
 async fn ensure_tunnel(netlink: &Netlink, address: IpAddr, mode: PodNetwork) -> Result<u32> {
     // A WireGuard link has no MAC address.
     let mac = if mode == PodNetwork::Wireguard { Mac::default() } else { mac_of(address) };

@@ -1,4 +1,5 @@
-//! The files that last as long as the kernel's state does: over a restart of the agent, not over a boot.
+//! The files that last as long as the kernel's state does: over a restart of the agent, not over a
+//! boot.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
@@ -15,7 +16,8 @@ pub const SOCKET: &str = "cni.sock";
 pub const ATTACHMENTS: &str = "attachments.json";
 pub const CLUSTER_DNS: &str = "cluster-dns.json";
 pub const DNS_HOLDERS: &str = "dns-holders.json";
-/// Why a restarted agent has not taken over the network of its predecessor. It exists only until the agent has.
+/// Why a restarted agent has not taken over the network of its predecessor. It exists only until
+/// the agent has.
 pub const RESTART_PROBLEM: &str = "restart-problem.json";
 
 pub fn path(name: &str) -> PathBuf {

@@ -1,4 +1,5 @@
-//! A session: the network from when the Node has its subnets, until it gets others or the kernel refuses something.
+//! A session: the network from when the Node has its subnets, until it gets others or the kernel
+//! refuses something.
 
 use std::net::IpAddr;
 use std::sync::Arc;

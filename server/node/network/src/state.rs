@@ -16,21 +16,26 @@ use crate::kernel::nft_monitor::{Changes, Monitor, generation};
 use crate::kernel::{conntrack, nft};
 use crate::metrics;
 
-/// How often in a row all rules are loaded while other programs make transactions too. Some of them never pause.
+/// How often in a row all rules are loaded while other programs make transactions too. Some of them
+/// never pause.
 const LOADS_MAX: usize = 3;
-/// An endpoint that is alive answers within this, and the connections that it got just before its removal go on.
+/// An endpoint that is alive answers within this, and the connections that it got just before its
+/// removal go on.
 const ANSWER_LIMIT: Duration = Duration::from_millis(500);
 
 pub struct State {
     pub node: LocalNode,
     pub dataplane: RwLock<Dataplane>,
-    /// Whether all that the rules depend on is listed. It is set with each change of objects, under the dataplane's lock.
+    /// Whether all that the rules depend on is listed. It is set with each change of objects, under
+    /// the dataplane's lock.
     pub is_listed: watch::Sender<bool>,
-    /// Whether the kernel has taken every transaction, and no other program has changed the tables since.
+    /// Whether the kernel has taken every transaction, and no other program has changed the tables
+    /// since.
     pub is_programmed: watch::Sender<bool>,
     /// Held during a commit.
     transaction: Mutex<()>,
-    /// Held while `nft` runs, so that all that others read from it is another program's. It is there from the first transaction on.
+    /// Held while `nft` runs, so that all that others read from it is another program's. It is
+    /// there from the first transaction on.
     monitor: Mutex<Option<Monitor>>,
     /// Whether other tables may have changed since `take_foreign_changes`.
     has_foreign_changes: AtomicBool,
@@ -119,8 +124,9 @@ impl State {
         result
     }
 
-    /// Deletes, for ever, the connections that removed endpoints have not answered. For two minutes the kernel would lead
-    /// their retransmissions to a dead endpoint, and every new connection from the same port of the client.
+    /// Deletes, for ever, the connections that removed endpoints have not answered. For two minutes
+    /// the kernel would lead their retransmissions to a dead endpoint, and every new connection
+    /// from the same port of the client.
     pub async fn delete_unanswered(self: Arc<Self>) {
         let mut retired = self.retired.subscribe();
         while retired.wait_for(|all| !all.is_empty()).await.is_ok() {
@@ -134,7 +140,8 @@ impl State {
         }
     }
 
-    /// Runs a script, and clears `is_programmed` if it fails or another program may have changed the rules meanwhile.
+    /// Runs a script, and clears `is_programmed` if it fails or another program may have changed
+    /// the rules meanwhile.
     async fn apply(&self, script: &str, all: bool) -> Result<()> {
         let mut monitor = self.monitor.lock().await;
         if all {
@@ -143,7 +150,8 @@ impl State {
         }
         let (before, own) = (generation(), u8::from(!script.is_empty()));
         let result = nft::apply(script).await;
-        // Where announcements are missing, only the number of transactions tells of another program's.
+        // Where announcements are missing, only the number of transactions tells of another
+        // program's.
         let was_alone = || {
             before.zip(generation()).is_none_or(|(old, new)| new.wrapping_sub(old) <= own.into())
         };
@@ -187,7 +195,8 @@ impl State {
         self.synced_us.load(Ordering::Relaxed)
     }
 
-    /// Whether the kernel has the rules at this moment. It waits for an `nft` that loads changes, not for one that loads all.
+    /// Whether the kernel has the rules at this moment. It waits for an `nft` that loads changes,
+    /// not for one that loads all.
     pub async fn is_healthy(&self) -> bool {
         if !*self.is_programmed.borrow() {
             return false;

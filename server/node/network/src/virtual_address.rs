@@ -1,7 +1,9 @@
-//! The virtual address of the API: the master that leads has it on its link, and tells the neighbours by gratuitous ARP.
+//! The virtual address of the API: the master that leads has it on its link, and tells the
+//! neighbours by gratuitous ARP.
 //!
-//! The address has a lifetime that the holder extends, so the kernel takes it from a master that is killed or hangs. A leader that is
-//! cut off keeps the address for some seconds, but stops announcing it at once, so the neighbours use its successor.
+//! The address has a lifetime that the holder extends, so the kernel takes it from a master that is
+//! killed or hangs. A leader that is cut off keeps the address for some seconds, but stops
+//! announcing it at once, so the neighbours use its successor.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -20,7 +22,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 const LIFETIME_S: u32 = 3;
 /// RFC 5227's number of probes.
 const PROBES: usize = 3;
-/// After each probe. Together they are longer than [`PERIOD`], so another cluster's announcement is heard too.
+/// After each probe. Together they are longer than [`PERIOD`], so another cluster's announcement is
+/// heard too.
 const PROBE_WAIT: Duration = Duration::from_millis(500);
 
 /// Whether a quorum confirms this master's leadership within the given time.
@@ -69,7 +72,8 @@ pub async fn check_unused(address: Ipv4Addr) -> Result<()> {
     Ok(())
 }
 
-/// Holds the address while `leads` is true. A failure is logged and tried again: the link may come later.
+/// Holds the address while `leads` is true. A failure is logged and tried again: the link may come
+/// later.
 #[inline(never)] // Boxed, to be compiled in this crate alone.
 pub fn hold(
     address: Ipv4Addr,

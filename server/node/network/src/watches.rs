@@ -1,4 +1,5 @@
-//! The watches that feed the dataplane. Pods and namespaces are watched only while a NetworkPolicy exists.
+//! The watches that feed the dataplane. Pods and namespaces are watched only while a NetworkPolicy
+//! exists.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -43,7 +44,8 @@ impl Watches {
         });
     }
 
-    /// Waits for a change, and gives it to the dataplane with all others at hand. Returns their resources. Safe to cancel.
+    /// Waits for a change, and gives it to the dataplane with all others at hand. Returns their
+    /// resources. Safe to cancel.
     pub async fn feed(&mut self, state: &State) -> BTreeSet<Resource> {
         let changes = self.next_changes().await;
         let mut dataplane = state.dataplane.write();

@@ -1,4 +1,5 @@
-//! What a cgroup has used, from the texts of its files, under cAdvisor's names. For cgroup v1 and v2.
+//! What a cgroup has used, from the texts of its files, under cAdvisor's names. For cgroup v1 and
+//! v2.
 
 use crate::spec::limits::CgroupVersion;
 
@@ -6,7 +7,8 @@ use crate::spec::limits::CgroupVersion;
 const UNLIMITED_ABOVE: f64 = (1_u64 << 62) as f64;
 /// `cpuacct.stat` counts in hundredths of a second (`USER_HZ`).
 const TICKS_A_SECOND: f64 = 100.0;
-/// Links that carry the traffic of other containers, or none: cAdvisor's list, and the agent's links to pods.
+/// Links that carry the traffic of other containers, or none: cAdvisor's list, and the agent's
+/// links to pods.
 const IGNORED_LINKS: [&str; 5] = ["lo", "veth", "docker", "nerdctl", "trp"];
 
 /// A sample. It is a counter if its name ends in `_total`.
@@ -22,7 +24,8 @@ pub struct Reading {
     pub value: f64,
 }
 
-/// The usage and the limits of a cgroup. `file` gives the text of one of its files, empty if there is none.
+/// The usage and the limits of a cgroup. `file` gives the text of one of its files, empty if there
+/// is none.
 pub fn of_cgroup(version: CgroupVersion, file: &dyn Fn(&str) -> String) -> Vec<Reading> {
     [cpu(version, file), memory(version, file), block_io(version, file), tasks(file)].concat()
 }

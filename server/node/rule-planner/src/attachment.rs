@@ -1,4 +1,5 @@
-//! Attachments, as CNI calls them: the sandboxes that are connected to this node's network, and their addresses.
+//! Attachments, as CNI calls them: the sandboxes that are connected to this node's network, and
+//! their addresses.
 
 use std::net::IpAddr;
 
@@ -31,8 +32,9 @@ pub struct HostPort {
     pub container_port: u16,
 }
 
-/// The first free address of a subnet from `cursor` on, which is moved beyond it. Going round the subnet keeps an address
-/// unused for as long as possible: other nodes may still have rules for its last pod.
+/// The first free address of a subnet from `cursor` on, which is moved beyond it. Going round the
+/// subnet keeps an address unused for as long as possible: other nodes may still have rules for its
+/// last pod.
 pub fn next_address(
     subnet: IpNet,
     cursor: &mut u64,

@@ -168,7 +168,8 @@ impl Cluster {
         })
     }
 
-    /// The Services that have an address: as their cluster IP, or as that of an endpoint with a host name.
+    /// The Services that have an address: as their cluster IP, or as that of an endpoint with a
+    /// host name.
     pub(crate) fn services_at(&self, address: IpAddr) -> impl Iterator<Item = &Name> {
         let from_first = self.by_address.range((address, Resource::Services, Name::default())..);
         from_first.take_while(move |entry| entry.0 == address).map(|(_, resource, name)| {

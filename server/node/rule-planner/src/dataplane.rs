@@ -91,7 +91,8 @@ impl Dataplane {
         self.outdated.services.insert(Name::api_service());
     }
 
-    /// The script for `nft -f` that leads from the last transaction to the present state; empty when they are equal.
+    /// The script for `nft -f` that leads from the last transaction to the present state; empty
+    /// when they are equal.
     pub fn increment(&mut self) -> String {
         self.update_rules();
         self.rules.ruleset.increment()

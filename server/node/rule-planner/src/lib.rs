@@ -1,7 +1,8 @@
-//! A node's decisions about its network: nftables rules for Services and NetworkPolicies, DNS answers, pods' addresses.
+//! A node's decisions about its network: nftables rules for Services and NetworkPolicies, DNS
+//! answers, pods' addresses.
 //!
-//! Objects of the API go into a [`Dataplane`]; transactions for `nft` come out, with only what has changed. `server-network`
-//! carries them out. `rules/table.nft` shows the way of a packet.
+//! Objects of the API go into a [`Dataplane`]; transactions for `nft` come out, with only what has
+//! changed. `server-network` carries them out. `rules/table.nft` shows the way of a packet.
 
 mod attachment;
 mod cluster;

@@ -1,4 +1,5 @@
-//! A node's part in load balancers: answers to their health checks, and the election of who announces an address.
+//! A node's part in load balancers: answers to their health checks, and the election of who
+//! announces an address.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
@@ -25,8 +26,9 @@ pub fn local_endpoints(cluster: &Cluster, service: &Name, node: &str) -> usize {
     local.map(|endpoint| endpoint.address).collect::<BTreeSet<_>>().len()
 }
 
-/// The addresses that a node may announce, each with the nodes that come before it, best first. It announces an address while
-/// none of these answers. All nodes compute the same order (rendezvous hashing), so the election needs no master.
+/// The addresses that a node may announce, each with the nodes that come before it, best first. It
+/// announces an address while none of these answers. All nodes compute the same order (rendezvous
+/// hashing), so the election needs no master.
 pub fn candidacies(cluster: &Cluster, own_name: &str) -> BTreeMap<Ipv4Addr, Vec<IpAddr>> {
     let mut all = BTreeMap::new();
     for (name, service) in cluster.balanced.iter().map(|name| (name, &cluster.services[name])) {

@@ -6,7 +6,8 @@ use std::net::IpAddr;
 use api_json::Text;
 use api_kinds::networking::cidr::{Family, IpNet, nth};
 
-/// The port of the agent's DNS server. Not 53, which a resolver of the machine may hold on all addresses.
+/// The port of the agent's DNS server. Not 53, which a resolver of the machine may hold on all
+/// addresses.
 pub const DNS_PORT: u16 = 10053;
 /// The port at which the agent relays the `kubernetes` Service to masters that pods cannot reach.
 pub const API_RELAY_PORT: u16 = 10443;

@@ -2,7 +2,8 @@
 
 use crate::{Name, Resource};
 
-/// An object that is not in force as it is written. It is tried again when it, or what it depends on, changes.
+/// An object that is not in force as it is written. It is tried again when it, or what it depends
+/// on, changes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Problem {
     /// Its collection.

@@ -6,10 +6,12 @@ use api_types::MapOf;
 
 /// The prefix of the annotations that override the flags.
 pub(crate) const ANNOTATION_PREFIX: &str = "simulated.trireme.io/";
-/// The longest delay that an annotation can ask for, ten years: sums of such delays fit every clock.
+/// The longest delay that an annotation can ask for, ten years: sums of such delays fit every
+/// clock.
 const DELAY_MAX_MS: u64 = 10 * 365 * 86_400_000;
 
-/// Defaults of all pods of the process. A pod overrides each with the annotation `simulated.trireme.io/<name>`.
+/// Defaults of all pods of the process. A pod overrides each with the annotation
+/// `simulated.trireme.io/<name>`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Behaviour {
     /// Time until a scheduled pod runs: 2s, or milliseconds. Annotation: start-delay-ms.
@@ -18,7 +20,8 @@ pub struct Behaviour {
     /// Time until a running pod is ready: 2s, or milliseconds. Annotation: ready-delay-ms.
     #[arg(long, default_value_t = 0, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>)]
     pub ready_delay_ms: u64,
-    /// Time a pod takes to terminate, at most its grace period: 2s, or milliseconds. Annotation: stop-delay-ms.
+    /// Time a pod takes to terminate, at most its grace period: 2s, or milliseconds. Annotation:
+    /// stop-delay-ms.
     #[arg(long, default_value_t = 100, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>)]
     pub stop_delay_ms: u64,
     /// Cores of each node.

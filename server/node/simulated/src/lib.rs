@@ -1,4 +1,5 @@
-//! Simulated nodes: the planner of real nodes, with containers that exist only as timers. Thousands fit in a process.
+//! Simulated nodes: the planner of real nodes, with containers that exist only as timers. Thousands
+//! fit in a process.
 
 mod addresses;
 mod behaviour;
@@ -19,7 +20,8 @@ pub use behaviour::Behaviour;
 pub use metrics::AgentMetrics;
 pub use stand_in::stand_in;
 
-/// Runs a node until the future is dropped. Its `number` among the nodes of the process gives it its addresses.
+/// Runs a node until the future is dropped. Its `number` among the nodes of the process gives it
+/// its addresses.
 ///
 /// The future is boxed, so that it is compiled here and not again in the crate that polls it.
 pub fn run(

@@ -74,8 +74,8 @@ async fn report(machine: &Machine, client: &Client) -> Result<Value, Error> {
     client.merge(&path, typed!(Node { status: machine.status(now_us()) }).json()).await
 }
 
-/// Renews the Lease, and reports a status anew that others have called unknown. `uid` follows the Node: the garbage collector
-/// deletes a Lease that an earlier Node owns.
+/// Renews the Lease, and reports a status anew that others have called unknown. `uid` follows the
+/// Node: the garbage collector deletes a Lease that an earlier Node owns.
 async fn heartbeat(
     machine: &Machine,
     number: u32,
@@ -128,7 +128,8 @@ async fn tend_volumes(machine: &Machine, node: &Node, client: &Client) {
     }
 }
 
-/// The patch that makes allocatable what users have added to the capacity, and no longer what they have removed.
+/// The patch that makes allocatable what users have added to the capacity, and no longer what they
+/// have removed.
 fn extended_resources(node: &Node) -> Option<Node> {
     let (capacity, allocatable) = (node.status().capacity(), node.status().allocatable());
     let extended = capacity.keys().chain(allocatable.keys()).filter(|name| name.contains('/'));

@@ -113,7 +113,8 @@ async fn supervise_pod(node: Arc<Node>, mut updates: watch::Receiver<Pod>, mut f
     node.give_back(slot);
 }
 
-/// Runs a pod until the API has deleted it. `found` is the status with which the node first saw it, and is used up.
+/// Runs a pod until the API has deleted it. `found` is the status with which the node first saw it,
+/// and is used up.
 async fn run_pod(
     node: &Node,
     slot: Option<u8>,
@@ -167,7 +168,8 @@ impl Worker<'_> {
     /// Reports what has changed, and completes the deletion of a pod that has ended.
     async fn write(&mut self) -> Result<(), Error> {
         let is_over = self.runtime.is_over();
-        // Without a finalizer the pod goes at once, and its last status would be a write that nobody reads.
+        // Without a finalizer the pod goes at once, and its last status would be a write that
+        // nobody reads.
         if !is_over || !self.runtime.pod().metadata().finalizers().is_empty() {
             self.report().await?;
         }

@@ -1,6 +1,7 @@
 //! A simulated node in the place of a real one, in a copy of its cluster.
 //!
-//! It writes as little as the real one would: the Node and the statuses of its pods stay as the real node reported them.
+//! It writes as little as the real one would: the Node and the statuses of its pods stay as the
+//! real node reported them.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,8 +16,9 @@ use crate::behaviour::Behaviour;
 use crate::node::renew;
 use crate::pods;
 
-/// Renews the node's Lease and simulates its new pods, until the future is dropped. `inherited` has the generation of each pod
-/// that it has already, by UID: those are simulated from when they are changed or deleted.
+/// Renews the node's Lease and simulates its new pods, until the future is dropped. `inherited` has
+/// the generation of each pod that it has already, by UID: those are simulated from when they are
+/// changed or deleted.
 pub fn stand_in(
     node: &Node,
     number: u32,

@@ -17,7 +17,8 @@ pub(super) async fn define(client: &Client) -> Result<()> {
     define_kind(client, "bench.example", "Widget").await
 }
 
-/// Creates many definitions. Measures until discovery lists them all, and the first OpenAPI documents after that.
+/// Creates many definitions. Measures until discovery lists them all, and the first OpenAPI
+/// documents after that.
 pub(super) async fn define_many(
     clients: &[Client],
     servers: &[i32],

@@ -1,4 +1,5 @@
-//! `./x bench history`: what the history of objects costs a write and the disk, and how fast a large one is read.
+//! `./x bench history`: what the history of objects costs a write and the disk, and how fast a
+//! large one is read.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -17,7 +18,8 @@ const HISTORY: &str = "/trireme/v1/history";
 const OBJECTS: usize = 100;
 /// Enough to keep a master busy.
 const WORKERS: usize = 64;
-/// The masters with history and without take so many turns at the same writes: the machine's speed changes by the second.
+/// The masters with history and without take so many turns at the same writes: the machine's speed
+/// changes by the second.
 const TURNS: usize = 20;
 /// Each read is timed so often, for other objects.
 const READS: usize = 21;
@@ -28,7 +30,8 @@ pub struct Args {
     /// Updates whose cost is measured, with history and without; 0 leaves that out.
     #[arg(long, default_value_t = 100_000)]
     writes: usize,
-    /// Versions in the history that is read; 0 leaves that out. They are written into the files of a stopped master; ten million take 2 GB.
+    /// Versions in the history that is read; 0 leaves that out. They are written into the files of
+    /// a stopped master; ten million take 2 GB.
     #[arg(long, default_value_t = 1_000_000)]
     versions: usize,
     /// Namespaces of a hundred objects each.
@@ -159,7 +162,8 @@ fn table_bytes(path: &Path) -> Result<u64> {
     std::fs::read_dir(path)?.map(|entry| table_bytes(&entry?.path())).sum()
 }
 
-/// Processor time for each of the same writes, without history and with it. What a master does between its turns counts too.
+/// Processor time for each of the same writes, without history and with it. What a master does
+/// between its turns counts too.
 async fn compare(pair: &[Bench; 2], first: usize, count: usize) -> Result<Value> {
     let before = [pair[0].cpu()?, pair[1].cpu()?];
     for turn in 0..TURNS {

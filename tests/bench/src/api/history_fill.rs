@@ -1,5 +1,5 @@
-//! A large history for `./x bench history`: updates applied by the state machine to the files of a stopped master. Without
-//! requests and a log that takes a tenth of the time.
+//! A large history for `./x bench history`: updates applied by the state machine to the files of a
+//! stopped master. Without requests and a log that takes a tenth of the time.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -59,7 +59,8 @@ impl Template {
     }
 }
 
-/// Updates the benchmark's ConfigMaps in turn, so often in all, and compacts the state. The cluster must have no Secrets.
+/// Updates the benchmark's ConfigMaps in turn, so often in all, and compacts the state. The cluster
+/// must have no Secrets.
 pub(super) fn fill(folder: &Path, count: usize) -> Result<()> {
     let (store, mut state, applied) =
         StateStore::open(folder, Arc::new(TestKeyring)).context("opening the state")?;

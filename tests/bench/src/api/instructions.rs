@@ -1,7 +1,8 @@
-//! `./x bench instructions`: the instructions of each stage of a pod's creation, counted by callgrind in a real master.
+//! `./x bench instructions`: the instructions of each stage of a pod's creation, counted by
+//! callgrind in a real master.
 //!
-//! Unlike seconds they do not depend on what else the machine does. They do depend on compiler and architecture, which
-//! the recorded counts name.
+//! Unlike seconds they do not depend on what else the machine does. They do depend on compiler and
+//! architecture, which the recorded counts name.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -161,7 +162,8 @@ fn stage_of(function: &str) -> Option<String> {
     .map(str::to_owned)
 }
 
-/// Instructions of each stage with all that it calls: the sum of the lines of costs under its function.
+/// Instructions of each stage with all that it calls: the sum of the lines of costs under its
+/// function.
 fn inclusive_costs(profile: &str) -> BTreeMap<String, u64> {
     let (mut costs, mut stage) = (BTreeMap::new(), None);
     for line in profile.lines() {

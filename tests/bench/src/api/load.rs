@@ -1,4 +1,5 @@
-//! Load from many workers: rates, latencies, and processor time of servers and client for each request.
+//! Load from many workers: rates, latencies, and processor time of servers and client for each
+//! request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

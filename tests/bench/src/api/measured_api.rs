@@ -194,7 +194,8 @@ impl MeasuredApi<'_> {
         )
     }
 
-    /// Resident memory in MB: of each process, of the largest that answers the API, and of all together.
+    /// Resident memory in MB: of each process, of the largest that answers the API, and of all
+    /// together.
     fn memory(&self) -> Result<Value> {
         let mut each = serde_json::Map::new();
         let (mut sum, mut largest) = (0, 0);

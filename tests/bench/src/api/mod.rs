@@ -1,5 +1,5 @@
-//! `./x bench api`: the API of three masters against kube-apiserver on three etcd, with the same client on the same
-//! machine, one after the other.
+//! `./x bench api`: the API of three masters against kube-apiserver on three etcd, with the same
+//! client on the same machine, one after the other.
 
 mod args;
 pub(crate) mod binding;

@@ -1,4 +1,5 @@
-//! Where the processor time of a create goes: the masters' own counters of its stages, and the clocks of their threads.
+//! Where the processor time of a create goes: the masters' own counters of its stages, and the
+//! clocks of their threads.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use crate::usage;
 
 const METRIC: &str = "trireme_create_cpu_seconds_total{stage=\"";
 
-/// Threads by the beginning of their names, and what they do. The first ones run the counted stages too.
+/// Threads by the beginning of their names, and what they do. The first ones run the counted stages
+/// too.
 const THREADS: [(&str, &str); 6] = [
     ("tokio", "TLS, HTTP/2, filters"),
     ("manager", "views and controllers"),

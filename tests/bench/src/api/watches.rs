@@ -13,7 +13,8 @@ const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 /// The longest time between two events of a watcher: after that it counts as cut off.
 const EVENT_LIMIT: Duration = Duration::from_secs(60);
 
-/// Creates `writes` ConfigMaps from `writers` workers, until all `watchers` have received all events.
+/// Creates `writes` ConfigMaps from `writers` workers, until all `watchers` have received all
+/// events.
 ///
 /// # Errors
 /// When a write or the opening of a watch fails. Watchers that are cut off are counted.

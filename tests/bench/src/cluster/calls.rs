@@ -45,7 +45,8 @@ impl Calls {
         std::mem::take(&mut self.0.lock())
     }
 
-    /// Lets each of so many callers call once a period, until the tasks are dropped. A latency counts from when the call was due.
+    /// Lets each of so many callers call once a period, until the tasks are dropped. A latency
+    /// counts from when the call was due.
     pub fn repeat<F>(
         &self,
         clients: &[Client],

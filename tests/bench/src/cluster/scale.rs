@@ -1,6 +1,8 @@
-//! `./x bench scale --cluster`: nodes that heartbeat, Deployments behind Services, and a rolling update of a tenth of them.
+//! `./x bench scale --cluster`: nodes that heartbeat, Deployments behind Services, and a rolling
+//! update of a tenth of them.
 //!
-//! The benchmark stands in for the kubelets, with one watch for all: it reports bound pods ready, and removes deleted ones.
+//! The benchmark stands in for the kubelets, with one watch for all: it reports bound pods ready,
+//! and removes deleted ones.
 
 use std::cell::RefCell;
 use std::collections::HashSet;
@@ -67,7 +69,8 @@ const COLUMNS: [&str; 11] = [
 struct Run {
     plane: ControlPlane,
     calls: Calls,
-    /// From creation to binding of the pods of this phase, by their timestamps, which have whole seconds.
+    /// From creation to binding of the pods of this phase, by their timestamps, which have whole
+    /// seconds.
     waits_s: RefCell<Vec<i64>>,
 }
 

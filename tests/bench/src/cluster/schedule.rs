@@ -1,5 +1,6 @@
-//! `./x bench schedule`: pods of Deployments from creation to binding, beside kube-scheduler with kube-controller-manager,
-//! kube-apiserver and three etcd. Each sort of pod gets a fresh control plane.
+//! `./x bench schedule`: pods of Deployments from creation to binding, beside kube-scheduler with
+//! kube-controller-manager, kube-apiserver and three etcd. Each sort of pod gets a fresh control
+//! plane.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -1,5 +1,5 @@
-//! A million keys of a kilobyte, a thousand writes a second, two hundred watchers of all keys; and the latency of writes during
-//! restarts, backups and compactions.
+//! A million keys of a kilobyte, a thousand writes a second, two hundred watchers of all keys; and
+//! the latency of writes during restarts, backups and compactions.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,7 +22,8 @@ use crate::usage;
 const VALUE_BYTES: usize = 1024;
 /// Puts in a transaction while the store is filled.
 const AT_ONCE: u64 = 100;
-/// The first start finds a part of the files only on the disk, if the machine has dropped them from its cache.
+/// The first start finds a part of the files only on the disk, if the machine has dropped them from
+/// its cache.
 const STARTS: usize = 3;
 /// How long the writes are measured without another operation.
 const STEADY: Duration = Duration::from_secs(10);
@@ -122,7 +123,8 @@ async fn rest(duration: Duration) -> Result<()> {
     Ok(())
 }
 
-/// Kills a member, and measures its start. That begins when the kernel has freed the old process, and with it its port.
+/// Kills a member, and measures its start. That begins when the kernel has freed the old process,
+/// and with it its port.
 async fn restart(cluster: &Arc<Cluster>, name: &'static str) -> Result<Duration> {
     let index = MEMBERS.iter().position(|member| *member == name).context("a member")?;
     cluster.kill(name)?;
@@ -196,7 +198,8 @@ async fn fill(store: &MeasuredStore, keys: u64) -> Result<()> {
     Ok(())
 }
 
-/// Writes need only two members. A start of the third would otherwise include all that it has yet to receive.
+/// Writes need only two members. A start of the third would otherwise include all that it has yet
+/// to receive.
 async fn await_all_members(store: &MeasuredStore) -> Result<()> {
     let (get, mut tick) = (
         framed(&pb::RangeRequest { key: key(0), ..Default::default() }),

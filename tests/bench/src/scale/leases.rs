@@ -1,4 +1,5 @@
-//! A hundred thousand leases, each renewed every ten seconds over a hundred streams: the servers' processor time, by thread.
+//! A hundred thousand leases, each renewed every ten seconds over a hundred streams: the servers'
+//! processor time, by thread.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

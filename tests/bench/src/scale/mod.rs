@@ -1,5 +1,5 @@
-//! `./x bench scale`: how large the store may be. Three members without Kubernetes' API, on loopback in plain text with
-//! fsync on; clients on the same machine.
+//! `./x bench scale`: how large the store may be. Three members without Kubernetes' API, on
+//! loopback in plain text with fsync on; clients on the same machine.
 
 mod keys;
 mod leases;

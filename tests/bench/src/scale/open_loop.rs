@@ -1,4 +1,5 @@
-//! Open-loop load: writes at a fixed rate. Each write has its time, and its latency counts from then, even if it is sent later.
+//! Open-loop load: writes at a fixed rate. Each write has its time, and its latency counts from
+//! then, even if it is sent later.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -65,8 +66,8 @@ impl WriteLatencies {
 }
 
 impl<R: Fn(u64) -> pb::PutRequest + Clone + Send + 'static> OpenLoop<R> {
-    /// Runs an operation during the writes, and returns its result and their latencies. The writes begin anew each
-    /// time, so that the effects of one operation do not count for the next.
+    /// Runs an operation during the writes, and returns its result and their latencies. The writes
+    /// begin anew each time, so that the effects of one operation do not count for the next.
     pub async fn during<T>(
         &self,
         work: impl Future<Output = Result<T>>,

@@ -8,10 +8,12 @@ use crate::store::measured_store::MeasuredStore;
 /// Options.
 #[derive(clap::Args)]
 pub struct Args {
-    /// The fraction of the full size, for runs of seconds: 0.01 is ten thousand keys, a thousand watches, a thousand leases.
+    /// The fraction of the full size, for runs of seconds: 0.01 is ten thousand keys, a thousand
+    /// watches, a thousand leases.
     #[arg(long, default_value_t = 1.0)]
     size: f64,
-    /// Kubernetes instead of the store: 5,000 nodes, 150,000 pods, 1,500 Services, and a rolling update.
+    /// Kubernetes instead of the store: 5,000 nodes, 150,000 pods, 1,500 Services, and a rolling
+    /// update.
     #[arg(long, conflicts_with = "only")]
     pub(super) cluster: bool,
     /// Only these parts: keys, watches, leases.

@@ -1,5 +1,5 @@
-//! A hundred thousand watches on one master: the memory of each, the latency of events, and a slow watcher that does
-//! not affect the others.
+//! A hundred thousand watches on one master: the memory of each, the latency of events, and a slow
+//! watcher that does not affect the others.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

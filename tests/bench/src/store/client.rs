@@ -131,7 +131,8 @@ impl Client {
         Ok(R::decode(self.raw(path, framed(request)).await?)?)
     }
 
-    /// A stream both ways, opened by its first requests: etcd sends no headers before it has something to answer.
+    /// A stream both ways, opened by its first requests: etcd sends no headers before it has
+    /// something to answer.
     pub async fn stream(
         &self,
         path: &'static str,

@@ -1,6 +1,6 @@
-//! The floor: a replicated, durable write and nothing else. A client and three members are threads that talk over loopback
-//! TCP. A member overwrites a piece of a file that is already on the disk, and syncs it. The leader answers when it and one
-//! follower have done so.
+//! The floor: a replicated, durable write and nothing else. A client and three members are threads
+//! that talk over loopback TCP. A member overwrites a piece of a file that is already on the disk,
+//! and syncs it. The leader answers when it and one follower have done so.
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

@@ -1,6 +1,8 @@
-//! `./x bench store`: the processor time of each kind of call to etcd's API, on three members, to compare two builds.
+//! `./x bench store`: the processor time of each kind of call to etcd's API, on three members, to
+//! compare two builds.
 //!
-//! It is also the load of profile-guided optimization. `./x bench figures store` has the comparison with etcd.
+//! It is also the load of profile-guided optimization. `./x bench figures store` has the comparison
+//! with etcd.
 
 pub mod client;
 mod floor;

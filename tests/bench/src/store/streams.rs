@@ -30,8 +30,8 @@ fn now_us() -> u64 {
     u64::try_from(since.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Events delivered to 1,000 watches of one key on 100 streams, from a writer that never waits for them. The latency is
-/// from before the put to the event's arrival.
+/// Events delivered to 1,000 watches of one key on 100 streams, from a writer that never waits for
+/// them. The latency is from before the put to the event's arrival.
 pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
     let connections = store.connect(Members::All, STREAMS).await?;
     let key = Bytes::from_static(b"bench/watched");
@@ -95,8 +95,8 @@ pub async fn watches(store: &MeasuredStore, load: Load) -> Result<Sample> {
     Ok(sample(last - first, load.duration, after.since(before), &latencies))
 }
 
-/// Renewals of 2,000 leases over 100 streams: every stream sends one for each of its leases, and again when all are
-/// answered.
+/// Renewals of 2,000 leases over 100 streams: every stream sends one for each of its leases, and
+/// again when all are answered.
 pub async fn renewals(store: &MeasuredStore, load: Load) -> Result<Sample> {
     let connections = store.connect(Members::All, RENEWAL_STREAMS).await?;
     let mut granted = Vec::new();

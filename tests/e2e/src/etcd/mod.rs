@@ -1,4 +1,5 @@
-//! The etcd that Trireme is compared with: its binaries, a cluster of three members, and scripts of etcdctl commands.
+//! The etcd that Trireme is compared with: its binaries, a cluster of three members, and scripts of
+//! etcdctl commands.
 
 mod normalise;
 mod peer;
@@ -10,7 +11,8 @@ use std::process::Command;
 pub use peer::Etcd;
 pub use script::{Etcdctl, check, compare, record};
 
-/// A binary of etcd or Kubernetes: in the folder that `TRIREME_PEERS` names, or on the path. etcd and etcdctl are those of 3.7.
+/// A binary of etcd or Kubernetes: in the folder that `TRIREME_PEERS` names, or on the path. etcd
+/// and etcdctl are those of 3.7.
 pub fn binary(name: &str) -> Option<PathBuf> {
     binaries(name).find(|path| has_recorded_version(name, path))
 }
@@ -31,7 +33,8 @@ pub fn binaries(name: &str) -> impl Iterator<Item = PathBuf> {
     folders.map(move |folder| folder.join(name)).filter(|path| path.exists())
 }
 
-/// Whether it is of the release whose output is recorded: an older one, such as Debian's, prints something else.
+/// Whether it is of the release whose output is recorded: an older one, such as Debian's, prints
+/// something else.
 fn has_recorded_version(name: &str, path: &Path) -> bool {
     let question = match name {
         "etcd" => "--version",

@@ -1,4 +1,5 @@
-//! Normalised output: ids, terms, sizes, hashes, times and ports, which differ from run to run, become fixed words.
+//! Normalised output: ids, terms, sizes, hashes, times and ports, which differ from run to run,
+//! become fixed words.
 
 /// Numbers that follow these names differ from run to run and from server to server.
 const NUMBERS: &[&str] = &[

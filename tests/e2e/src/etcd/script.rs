@@ -1,11 +1,12 @@
 //! Scripts of etcdctl commands with the recorded output of etcd.
 //!
-//! A line `$ command` runs in a shell; the lines up to the next command are what it must print, output before errors,
-//! normalised, and `[1]` at the end is its exit code when that is not 0. Lines that begin with `# ` are ignored. Besides
-//! etcdctl the shell has `lines N command…`: runs it until it has printed so many lines, then ends it; `settle`: a linearizable
-//! read on every member, before a command that any of them answers from its own state; and `post PATH JSON`: calls the first
-//! member's JSON gateway, whose answer is printed without its header and without the `error` that etcd 3.4 had, and with the
-//! status of HTTP.
+//! A line `$ command` runs in a shell; the lines up to the next command are what it must print,
+//! output before errors, normalised, and `[1]` at the end is its exit code when that is not 0.
+//! Lines that begin with `# ` are ignored. Besides etcdctl the shell has `lines N command…`: runs
+//! it until it has printed so many lines, then ends it; `settle`: a linearizable read on every
+//! member, before a command that any of them answers from its own state; and `post PATH JSON`:
+//! calls the first member's JSON gateway, whose answer is printed without its header and without
+//! the `error` that etcd 3.4 had, and with the status of HTTP.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -119,7 +120,8 @@ fn with_recorded_version(line: String) -> String {
     }
 }
 
-/// Runs a script on two clusters and compares their output with each other, not with the recorded one.
+/// Runs a script on two clusters and compares their output with each other, not with the recorded
+/// one.
 ///
 /// # Errors
 /// Lists every command whose output differs.

@@ -1,4 +1,5 @@
-//! The command line: help, completion, man pages, configuration, `trireme top`, and the generated reference.
+//! The command line: help, completion, man pages, configuration, `trireme top`, and the generated
+//! reference.
 
 mod envtest;
 mod reference;
@@ -157,7 +158,8 @@ async fn top_shows_the_cluster_through_any_member() {
     assert!(shown.contains("2 of 3 members answer") && shown.contains("gone: "), "{shown}");
 }
 
-/// The kubeconfig has no current context, a dead server and relative paths, so a command succeeds only if it follows every flag.
+/// The kubeconfig has no current context, a dead server and relative paths, so a command succeeds
+/// only if it follows every flag.
 fn check_connection_flags(cluster: &Cluster) {
     let kubeconfig = cluster.dir().join("other.yaml");
     let text = "

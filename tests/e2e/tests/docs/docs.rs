@@ -1,7 +1,9 @@
-//! The commands in README and docs, run as printed: every block marked `sh`, page by page, in order.
+//! The commands in README and docs, run as printed: every block marked `sh`, page by page, in
+//! order.
 //!
-//! A block may name its requirements after `sh` (```` ```sh grpcurl ````), and is skipped where one is missing. Two words
-//! name the test that runs it: `apart` for clusters beside the first, `docker` for tests/compose.
+//! A block may name its requirements after `sh` (```` ```sh grpcurl ````), and is skipped where one
+//! is missing. Two words name the test that runs it: `apart` for clusters beside the first,
+//! `docker` for tests/compose.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -34,8 +36,8 @@ const WITH_A_CLUSTER: &[&str] = &[
 const DISASTERS: [&str; 2] = ["docs/operate/lost-cluster.md", "docs/operate/stolen-key.md"];
 /// Pages that also start clusters beside the first, in blocks marked `apart`.
 const APART: [&str; 2] = ["docs/operate/backups.md", "docs/reference/etcd.md"];
-/// Pages with blocks marked `systemd`: tests/machines/lifecycle/test_start_pages.py runs those of the start pages, and
-/// tests/machines/migration.py runs those of migrate.md.
+/// Pages with blocks marked `systemd`: tests/machines/lifecycle/test_start_pages.py runs those of
+/// the start pages, and tests/machines/migration.py runs those of migrate.md.
 const WITH_SYSTEMD: &[&str] = &[
     "README.md",
     "docs/operate/migrate.md",
@@ -83,7 +85,8 @@ fn has(need: &str) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-/// A working folder like the tree's: links to docs, deploy and server, the binary on the path, and an `./x` for local clusters.
+/// A working folder like the tree's: links to docs, deploy and server, the binary on the path, and
+/// an `./x` for local clusters.
 struct WorkingFolder {
     folder: tempfile::TempDir,
 }
@@ -98,7 +101,8 @@ impl WorkingFolder {
         std::fs::create_dir_all(at("target/release")).expect("a folder");
         std::os::unix::fs::symlink(binary(), at("target/release/trireme")).expect("a link");
         let ports = base_port.map_or_else(String::new, |port| format!(" --base-port {port}"));
-        // `./x build` does nothing: the binary exists. With `--dir` the page names the ports itself.
+        // `./x build` does nothing: the binary exists. With `--dir` the page names the ports
+        // itself.
         let script = format!(
             "#!/bin/sh\ncase \"$*\" in\n  build | test) exit 0;;\n  up*--dir*) exec target/release/trireme local \"$@\";;\n  \
              up*) shift; exec target/release/trireme local up{ports} \"$@\";;\n  \
@@ -268,7 +272,8 @@ fn every_command_block_is_run_by_a_test() {
                             "apart" => APART.contains(&page.as_str()),
                             "systemd" if DISASTERS.contains(&page.as_str()) => true,
                             "docker" => WITH_DOCKER.contains(&page.as_str()),
-                            // tests/machines/test_node.py has these commands, with an image that is made there.
+                            // tests/machines/test_node.py has these commands, with an image that is
+                            // made there.
                             "containers" => page == "docs/start/local.md",
                             // tests/machines/lifecycle/test_volume_backups.py runs these.
                             "systemd" if page == "docs/operate/volume-backups.md" => true,

@@ -11,7 +11,8 @@ use tests_e2e::pages::{self, root};
 
 /// The program that `./x` runs for a command, with its first arguments.
 fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String>)> {
-    // Cargo puts the workspace's programs one folder above those of tests. The binary under test may be of another profile.
+    // Cargo puts the workspace's programs one folder above those of tests. The binary under test
+    // may be of another profile.
     let beside = |name: &str| {
         let own = std::env::current_exe().expect("this program").with_file_name("..").join(name);
         if own.exists() { own } else { binary().with_file_name(name) }

@@ -1,4 +1,5 @@
-//! Access control in real processes: its flags and controllers, the rotation of keys, and objects over gRPC.
+//! Access control in real processes: its flags and controllers, the rotation of keys, and objects
+//! over gRPC.
 
 #![allow(missing_docs)]
 

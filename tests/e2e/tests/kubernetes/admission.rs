@@ -48,7 +48,8 @@ async fn create_secrets(client: Client) {
     }
 }
 
-/// Follows every revision of the Secrets, and frees two places whenever all are taken. Kills the leader half-way.
+/// Follows every revision of the Secrets, and frees two places whenever all are taken. Kills the
+/// leader half-way.
 async fn observe(cluster: &Cluster, client: &Client, from: &str, leader: usize) -> Result<()> {
     let mut watch = client.watch(&format!("{SECRETS}?watch=true&resourceVersion={from}")).await?;
     let (mut alive, mut created) = (Vec::new(), 0);

@@ -1,4 +1,5 @@
-//! Helm against real processes, where it is installed: a chart from install to uninstall, with a leader killed on the way.
+//! Helm against real processes, where it is installed: a chart from install to uninstall, with a
+//! leader killed on the way.
 
 #![allow(missing_docs)]
 

@@ -1,4 +1,5 @@
-//! Stock kubectl against real processes: a Deployment through a failover, and what kubectl expects of every cluster.
+//! Stock kubectl against real processes: a Deployment through a failover, and what kubectl expects
+//! of every cluster.
 
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};

@@ -1,13 +1,15 @@
 //! Long URLs and headers, over both versions of HTTP.
 //!
-//! Over HTTP/2 curl sends 64 KiB at most; `tests/golden/reading.txt` sends longer ones with kubectl.
+//! Over HTTP/2 curl sends 64 KiB at most; `tests/golden/reading.txt` sends longer ones with
+//! kubectl.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
 
 use tests_e2e::Cluster;
 
-/// The status and HTTP version of a list request. Its query goes to curl by standard input, where it may have any length.
+/// The status and HTTP version of a list request. Its query goes to curl by standard input, where
+/// it may have any length.
 fn curl(cluster: &Cluster, args: &[&str], query: &str) -> String {
     let at = |name: &str| cluster.dir().join(name).display().to_string();
     let mut running = Command::new("curl")

@@ -1,4 +1,5 @@
-//! A rollout through a failover, and the undo of its deletion. The first tier runs this, so it needs no program but Trireme.
+//! A rollout through a failover, and the undo of its deletion. The first tier runs this, so it
+//! needs no program but Trireme.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -42,8 +42,8 @@ async fn channel(cluster: &Cluster, group: Option<&str>) -> Result<Channel> {
     Ok(endpoint.connect().await?)
 }
 
-/// The refusal of each call, `None` where it is allowed: reading the whole state, creating a token, removing a member, joining
-/// without a token and with an invented one.
+/// The refusal of each call, `None` where it is allowed: reading the whole state, creating a token,
+/// removing a member, joining without a token and with an invented one.
 async fn refusals(channel: Channel) -> [Option<Code>; 5] {
     let mut maintenance = v1::maintenance_client::MaintenanceClient::new(channel.clone());
     let mut cluster = v1::cluster_client::ClusterClient::new(channel);
@@ -144,7 +144,8 @@ async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {
     Ok(())
 }
 
-/// A sample of the kubeconfigs in `tests/clients/scenarios.py`, for each kind of client that commands have.
+/// A sample of the kubeconfigs in `tests/clients/scenarios.py`, for each kind of client that
+/// commands have.
 #[test]
 fn commands_follow_the_routing_of_a_kubeconfig() -> Result<()> {
     if tests_skip::lacks(&["kubectl"]) {

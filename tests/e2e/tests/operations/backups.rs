@@ -1,4 +1,5 @@
-//! Scheduled backups: the leader makes, checks and prunes them, reports their state, and they can be restored.
+//! Scheduled backups: the leader makes, checks and prunes them, reports their state, and they can
+//! be restored.
 
 #![allow(missing_docs)]
 
@@ -156,7 +157,8 @@ async fn backups_continue_after_failover_and_report_errors() -> Result<()> {
     Ok(())
 }
 
-/// Creates an object, and waits for the segment that has it. Returns its revision, and that segment.
+/// Creates an object, and waits for the segment that has it. Returns its revision, and that
+/// segment.
 pub async fn write_and_back_up(
     cluster: &Cluster,
     target: &Path,
@@ -201,7 +203,8 @@ async fn a_continuous_backup_restores_up_to_a_point_or_to_damage() -> Result<()>
     let (last, _) = write_and_back_up(&cluster, &target, CONFIG_MAPS, named("kept")).await?;
     std::fs::copy(cluster.dir().join("pki/secrets.key"), at("key"))?;
     cluster.local(&["down"])?;
-    // On a slow machine a scheduled backup has become due, which would stand in for a damaged segment.
+    // On a slow machine a scheduled backup has become due, which would stand in for a damaged
+    // segment.
     for name in files(&target).iter().filter(|name| name.ends_with(".backup")) {
         std::fs::remove_file(target.join(name))?;
     }

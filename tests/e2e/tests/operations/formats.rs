@@ -1,6 +1,8 @@
-//! Data folders and backups that earlier releases wrote: they open whole, and their objects mean the same.
+//! Data folders and backups that earlier releases wrote: they open whole, and their objects mean
+//! the same.
 //!
-//! `tests/e2e/fixtures` has an archive for the feature level of each release. `TRIREME_RECORD=1` adds those that are missing.
+//! `tests/e2e/fixtures` has an archive for the feature level of each release. `TRIREME_RECORD=1`
+//! adds those that are missing.
 
 #![allow(missing_docs)]
 
@@ -106,7 +108,8 @@ fn objects() -> [Vec<(String, Value)>; 2] {
     [always, later]
 }
 
-/// A cluster of a release, killed after it has left `backup`, `backups` and its answers, `objects.json`, in its folder. Also its level.
+/// A cluster of a release, killed after it has left `backup`, `backups` and its answers,
+/// `objects.json`, in its folder. Also its level.
 async fn written_by(release: &Build) -> Result<(Cluster, u64)> {
     let location = tempfile::tempdir()?;
     let variables = [("TRIREME_BACKUP_TO", location.path().to_str().context("a path")?)];
@@ -198,8 +201,9 @@ fn includes(found: &Value, expected: &Value) -> bool {
     }
 }
 
-/// Checks that a cluster has the objects that a release noted in `folder`, and that its controllers go on with them.
-/// `history_bump` is what was added to the revisions of the history; `None` for a continuous backup, which has none.
+/// Checks that a cluster has the objects that a release noted in `folder`, and that its controllers
+/// go on with them. `history_bump` is what was added to the revisions of the history; `None` for a
+/// continuous backup, which has none.
 async fn check_objects(cluster: &Cluster, folder: &Path, history_bump: Option<u64>) -> Result<()> {
     let client = cluster.client(0).await?;
     let expected = read_json(&folder.join("objects.json"))?;

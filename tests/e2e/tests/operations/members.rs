@@ -1,4 +1,5 @@
-//! Masters that are added, removed, killed or lose their data, under load, with the commands that administrators use.
+//! Masters that are added, removed, killed or lose their data, under load, with the commands that
+//! administrators use.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -96,7 +97,8 @@ fn roles(status: &Value, role: &str) -> usize {
     members.iter().filter(|m| m["voter"] == (role == "voter")).count()
 }
 
-/// Waits until the cluster has so many voters and learners. A joint configuration has them too, but still needs the old voters.
+/// Waits until the cluster has so many voters and learners. A joint configuration has them too, but
+/// still needs the old voters.
 #[track_caller]
 fn wait_for_members(cluster: &Cluster, voters: usize, learners: usize) {
     let begun = Instant::now();

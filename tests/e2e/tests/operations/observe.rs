@@ -63,7 +63,8 @@ fn expressions() -> Vec<String> {
     all
 }
 
-/// Prometheus' parser in Go must take the whole page. The exit code 3 is advice about names, of a page that was parsed.
+/// Prometheus' parser in Go must take the whole page. The exit code 3 is advice about names, of a
+/// page that was parsed.
 fn check_with_promtool(page: &str) {
     if tests_skip::lacks(&["promtool"]) {
         return;

@@ -362,7 +362,8 @@ fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> 
 /// The address of a pod. Masters proxy to no loopback address, so the test gives itself this one.
 const POD_IP: &str = "192.0.2.1";
 
-/// Tries to read the token of `/ui`, to read the API, to write, and to open a WebSocket; `window.done` says what worked.
+/// Tries to read the token of `/ui`, to read the API, to write, and to open a WebSocket;
+/// `window.done` says what worked.
 const CURIOUS_PAGE: &str = r#"<script type="module">
 const api = new URLSearchParams(location.search).get("api"), name = location.hash.slice(1);
 const maps = `${api}/api/v1/namespaces/default/configmaps`, worked = [];
@@ -428,7 +429,8 @@ fn pages_of_others_get_nothing_of_the_credentials() -> Result<()> {
         ))
     };
 
-    // On the origin of /ui the script succeeds, but for the WebSocket: `kubectl proxy` replaces the host that its origin names.
+    // On the origin of /ui the script succeeds, but for the WebSocket: `kubectl proxy` replaces the
+    // host that its origin names.
     page.open(&format!("{api}/version?api={api}#own"))?;
     page.wait_for_text(&["gitVersion"])?;
     let script =

@@ -29,7 +29,8 @@ enum FinalAnswer {
     None,
 }
 
-/// Creates an object with a generated name at one master, and retries at any that serves when the answer asks for it.
+/// Creates an object with a generated name at one master, and retries at any that serves when the
+/// answer asks for it.
 async fn create(cluster: &Cluster, first: Client, number: usize) -> Result<FinalAnswer> {
     let object =
         json!({"metadata": {"generateName": "once-", "labels": {"number": number.to_string()}}});
@@ -91,7 +92,8 @@ async fn stop_without_quorum_duplicates_no_create() -> Result<()> {
                 let end = create(&cluster, client, number).await?;
                 anyhow::Ok((number, end))
             });
-            // The first poll hands it to the connection. A task might begin only after the master is told to stop.
+            // The first poll hands it to the connection. A task might begin only after the master
+            // is told to stop.
             match request.as_mut().now_or_never() {
                 Some(end) => clients.spawn(std::future::ready(end)),
                 None => clients.spawn(request),
@@ -108,8 +110,8 @@ async fn stop_without_quorum_duplicates_no_create() -> Result<()> {
     for other in &others {
         cluster.kill(&name(*other))?;
     }
-    // The connection answers in order of arrival: after this, the requests before it have begun. A master without a quorum
-    // closes the connection once it has refused them.
+    // The connection answers in order of arrival: after this, the requests before it have begun. A
+    // master without a quorum closes the connection once it has refused them.
     while client.get("/readyz").await.is_ok_and(|reply| reply.status.is_success()) {
         ensure!(begun.elapsed() < TIMEOUT, "ready without a quorum");
     }

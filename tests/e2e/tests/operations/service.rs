@@ -80,7 +80,8 @@ impl Service {
             .unwrap_or_default()
     }
 
-    /// Whether systemd restarts a process with this exit status (`Restart=on-failure`, systemd.service(5)).
+    /// Whether systemd restarts a process with this exit status (`Restart=on-failure`,
+    /// systemd.service(5)).
     fn restarts(&self, status: ExitStatus) -> bool {
         assert_eq!(self.setting("Restart"), "on-failure");
         let mut prevented = self.setting("RestartPreventExitStatus").split_whitespace();
@@ -207,7 +208,8 @@ async fn processes_notify_systemd_when_ready_and_stopping() -> Result<()> {
     let early = socket.recv(&mut [0; 512]).map_err(|error| error.kind());
     ensure!(early == Err(ErrorKind::WouldBlock), "READY without a quorum");
     socket.set_nonblocking(false)?;
-    // `systemctl start` must return in the end: the other masters may be started after it, by the same script.
+    // `systemctl start` must return in the end: the other masters may be started after it, by the
+    // same script.
     wait_for_notification(&socket, &["READY=1", "STATUS=waiting for a quorum"])?;
     drop(alone);
 

@@ -150,8 +150,8 @@ async fn trace_covers_a_write_forwarded_to_the_leader() -> Result<()> {
 struct Receiver(Child);
 
 impl Receiver {
-    /// `None`, and a skip, where Go or its modules are missing, or nobody asked for it: it takes a minute
-    /// to compile.
+    /// `None`, and a skip, where Go or its modules are missing, or nobody asked for it: it takes a
+    /// minute to compile.
     fn start(folder: &Path, address: &str) -> Result<Option<Self>> {
         if std::env::var_os("TRIREME_TEST_GO").is_none_or(|asked| asked.is_empty()) {
             tests_skip::skip(

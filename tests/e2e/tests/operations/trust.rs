@@ -1,4 +1,5 @@
-//! Whom masters trust: who becomes a member, removed masters, and certificates that are revoked or expire.
+//! Whom masters trust: who becomes a member, removed masters, and certificates that are revoked or
+//! expire.
 
 #![allow(missing_docs)]
 

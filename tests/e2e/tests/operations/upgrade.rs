@@ -27,8 +27,8 @@ const HISTORY_LEVEL: u64 = 7;
 /// Builds honor request ids from this level on.
 const REQUEST_ID_LEVEL: u64 = 10;
 
-/// A client that reconnects after GOAWAY, as HTTP clients do, and retries requests that the old connection did not accept, or
-/// may not have accepted.
+/// A client that reconnects after GOAWAY, as HTTP clients do, and retries requests that the old
+/// connection did not accept, or may not have accepted.
 struct RetryingClient {
     cluster: Arc<Cluster>,
     connection: Option<Client>,
@@ -53,7 +53,8 @@ impl RetryingClient {
                 }
                 Err(error) if error.is::<NeverSent>() => {}
                 Err(error) => match error.downcast_ref::<hyper::Error>() {
-                    // It was never sent: cancelled, or the connection was closed when its turn came.
+                    // It was never sent: cancelled, or the connection was closed when its turn
+                    // came.
                     Some(error) if error.is_canceled() || error.is_closed() => {}
                     Some(error) if met_go_away(error) => maybe_accepted = true,
                     _ => return Err(error),
@@ -63,9 +64,10 @@ impl RetryingClient {
     }
 }
 
-/// Whether the server's GOAWAY (RFC 9113, section 6.8) arrived while a request was being sent. The server answers streams that
-/// it accepted before; but when the frame is read on another thread, between the opening of the stream and hyper's next poll of
-/// the connection, hyper fails the request, and it is unknown whether it was sent.
+/// Whether the server's GOAWAY (RFC 9113, section 6.8) arrived while a request was being sent. The
+/// server answers streams that it accepted before; but when the frame is read on another thread,
+/// between the opening of the stream and hyper's next poll of the connection, hyper fails the
+/// request, and it is unknown whether it was sent.
 fn met_go_away(error: &hyper::Error) -> bool {
     error.source().and_then(|source| source.downcast_ref::<h2::Error>()).is_some_and(|error| {
         error.is_go_away() && error.is_remote() && error.reason() == Some(h2::Reason::NO_ERROR)
@@ -190,7 +192,8 @@ async fn revision(cluster: &Cluster) -> Result<u64> {
     Ok(list["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?.parse()?)
 }
 
-/// The objects of the load at a past revision. None is ever deleted, so they are those created up to then.
+/// The objects of the load at a past revision. None is ever deleted, so they are those created up
+/// to then.
 async fn check_past(cluster: &Cluster, revision: u64) -> Result<()> {
     let mut expected = cluster.client(0).await?.get(CONFIG_MAPS).await?.success()?["items"].take();
     let written_at =
@@ -211,7 +214,8 @@ async fn check_past(cluster: &Cluster, revision: u64) -> Result<()> {
     Ok(())
 }
 
-/// Creates an object with a new request id through each master. Then retries these and all earlier creates through each.
+/// Creates an object with a new request id through each master. Then retries these and all earlier
+/// creates through each.
 async fn check_request_ids(cluster: &Cluster, created: &mut Vec<Value>) -> Result<()> {
     let object = json!({"metadata": {"generateName": "once-"}});
     let create = async |master, id: usize| {
@@ -283,7 +287,8 @@ async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
 
     let before_downgrade = revision(&cluster).await?;
 
-    // Downgrade: first the cluster's level goes down, so that no newer formats are written, then builds are replaced.
+    // Downgrade: first the cluster's level goes down, so that no newer formats are written, then
+    // builds are replaced.
     let kept_low = (leader + 1) % 3;
     let name = |index: usize| format!("m{}", index + 1);
     cluster.local_by(&binary(), &[], &["stop", &name(kept_low)])?;

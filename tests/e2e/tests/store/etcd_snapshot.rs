@@ -1,5 +1,5 @@
-//! Snapshots of etcd restored into Trireme, and Trireme's into etcd. Needs etcd, etcdctl and etcdutl in the folder that
-//! `TRIREME_PEERS` names.
+//! Snapshots of etcd restored into Trireme, and Trireme's into etcd. Needs etcd, etcdctl and
+//! etcdutl in the folder that `TRIREME_PEERS` names.
 
 #![allow(missing_docs)]
 
@@ -32,7 +32,8 @@ fn peers() -> Option<Peers> {
 }
 
 impl Peers {
-    /// Checks the count of keys in a snapshot's status. etcdctl 3.4 counts the rows of its own tables as well.
+    /// Checks the count of keys in a snapshot's status. etcdctl 3.4 counts the rows of its own
+    /// tables as well.
     #[track_caller]
     fn check_count(&self, status: &Value, keys: &Value) {
         let (total, keys) =

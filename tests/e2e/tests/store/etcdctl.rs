@@ -13,8 +13,8 @@ fn endpoints(addresses: &[std::net::SocketAddr], scheme: &str) -> (String, Strin
     ("ETCDCTL_ENDPOINTS".to_owned(), urls.join(","))
 }
 
-/// Runs scripts on a new etcd and on a new store, and compares their output with the recorded one. They call all of
-/// Trireme's members, and `etcd_members` of etcd's.
+/// Runs scripts on a new etcd and on a new store, and compares their output with the recorded one.
+/// They call all of Trireme's members, and `etcd_members` of etcd's.
 async fn check(scripts: &[&str], etcd_members: usize) {
     let Some(etcdctl) = etcd::binary("etcdctl") else {
         tests_skip::skip("etcdctl 3.7 is neither in TRIREME_PEERS nor on the path");
@@ -56,14 +56,16 @@ async fn etcdctl_prints_the_same_as_with_etcd() {
     check(&["commands.txt"], 3).await;
 }
 
-/// The gateway's script comes first: its answers hold revisions, and here creating users takes revisions too.
+/// The gateway's script comes first: its answers hold revisions, and here creating users takes
+/// revisions too.
 #[tokio::test(flavor = "multi_thread")]
 async fn json_gateway_and_users_answer_as_etcds() {
     // A member of etcd that lags by one entry refuses a token that another has just issued.
     check(&["gateway.txt", "users.txt"], 1).await;
 }
 
-/// Debian's etcdctl, linked under that name in a folder: `etcdctl-3.4` in the folder of `TRIREME_PEERS`, or the one on the path.
+/// Debian's etcdctl, linked under that name in a folder: `etcdctl-3.4` in the folder of
+/// `TRIREME_PEERS`, or the one on the path.
 fn etcdctl_of_debian() -> Option<tempfile::TempDir> {
     let is_it = |path: &Path| {
         let output = std::process::Command::new(path)
@@ -105,7 +107,8 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
     let commands = scripts.join("commands.txt");
     etcd::compare(&client("etcd", &peer.addresses()), &client("trireme", &addresses), &commands)
         .unwrap();
-    // etcd 3.4 treats roles otherwise, so these are compared with what is recorded; but for a command that its client lacks.
+    // etcd 3.4 treats roles otherwise, so these are compared with what is recorded; but for a
+    // command that its client lacks.
     let (users, recorded) = (
         folder.path().join("users.txt"),
         std::fs::read_to_string(scripts.join("users.txt")).unwrap(),
@@ -135,7 +138,8 @@ async fn etcdctl_3_4_prints_the_same_as_with_etcd() {
     assert!(status.status.success() && said.contains("3.7.3"), "{said}");
 }
 
-/// On a Kubernetes master: etcd's API asks for a certificate, shows objects as JSON, and refuses to write them.
+/// On a Kubernetes master: etcd's API asks for a certificate, shows objects as JSON, and refuses to
+/// write them.
 #[tokio::test(flavor = "multi_thread")]
 async fn kubernetes_objects_are_read_only_for_etcdctl() {
     let Some(etcdctl) = etcd::required("etcdctl") else { return };

@@ -66,7 +66,8 @@ async fn reads_and_writes(cluster: &Cluster, all: &Client) -> Result<()> {
 }
 
 async fn lock_passes_on_and_fences_its_last_holder(all: &Client) -> Result<()> {
-    // Locks need request ids, which a new cluster takes once its masters have agreed on their feature level.
+    // Locks need request ids, which a new cluster takes once its masters have agreed on their
+    // feature level.
     let probe = all.with_request_id("probe")?;
     let settled = async {
         while probe.delete("/lock").await.is_err() {

@@ -1,4 +1,5 @@
-//! The gRPC client libraries and examples in Python and Go: generated from the protos and run, where the tools are installed.
+//! The gRPC client libraries and examples in Python and Go: generated from the protos and run,
+//! where the tools are installed.
 
 #![allow(missing_docs)]
 
@@ -31,7 +32,8 @@ fn run(folder: &Path, program: &str, args: &[&str]) -> Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Gives an example of `Objects` lines to write and to see again, all but the first just after the leader's death.
+/// Gives an example of `Objects` lines to write and to see again, all but the first just after the
+/// leader's death.
 fn run_while_leaders_die(
     cluster: &Cluster,
     folder: &Path,

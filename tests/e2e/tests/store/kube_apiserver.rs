@@ -1,4 +1,5 @@
-//! A stock kube-apiserver on Trireme's store and on an export, the import of a stock cluster, and etcd's own performance check.
+//! A stock kube-apiserver on Trireme's store and on an export, the import of a stock cluster, and
+//! etcd's own performance check.
 
 mod import;
 
@@ -186,7 +187,8 @@ async fn kube_apiserver_goes_on_from_an_export() {
             .await;
         before.push(read(&own, collection, object).await);
     }
-    // A master signs for the first builds until it knows its cluster's level. "eyJhbGciOiJFUzI1NiI" is `{"alg":"ES256"`.
+    // A master signs for the first builds until it knows its cluster's level. "eyJhbGciOiJFUzI1NiI"
+    // is `{"alg":"ES256"`.
     let token = eventually("a token", async || {
         let issued = own
             .post("/api/v1/namespaces/default/serviceaccounts/a/token", &json!({"spec": {}}))

@@ -1,4 +1,5 @@
-//! Locks and elections whose clients are killed: processes that use three members of a store through the JSON gateway.
+//! Locks and elections whose clients are killed: processes that use three members of a store
+//! through the JSON gateway.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -54,7 +55,8 @@ impl Store {
         );
     }
 
-    /// Grants a lease of 2 s, and renews it until the result is dropped. Starting curl can take longer than that.
+    /// Grants a lease of 2 s, and renews it until the result is dropped. Starting curl can take
+    /// longer than that.
     fn grant_and_renew(&self, id: u32) -> mpsc::Sender<()> {
         let (renewals, end) = mpsc::channel();
         let address = self.0.etcd(0);

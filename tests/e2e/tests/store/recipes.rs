@@ -1,5 +1,6 @@
-//! The recipes of etcd's client libraries for Go and Node: locks, elections and software transactional memory on a store of
-//! three. Skipped where the language or its packages are missing.
+//! The recipes of etcd's client libraries for Go and Node: locks, elections and software
+//! transactional memory on a store of three. Skipped where the language or its packages are
+//! missing.
 
 #![allow(missing_docs)]
 

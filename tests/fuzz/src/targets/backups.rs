@@ -11,7 +11,8 @@ use crate::target::Target;
 
 pub(super) const TARGET: Target = Target { name: "backups", seeds, check };
 
-/// The sizes of the file's magic, and of a frame's kind, length and checksum (docs/reference/formats.md).
+/// The sizes of the file's magic, and of a frame's kind, length and checksum
+/// (docs/reference/formats.md).
 const MAGIC_BYTES: usize = 16;
 const HEAD_BYTES: usize = 9;
 

@@ -1,4 +1,5 @@
-//! Snapshots of etcd, which are bbolt files: what is imported is no larger than the file, and can be restored.
+//! Snapshots of etcd, which are bbolt files: what is imported is no larger than the file, and can
+//! be restored.
 
 use raft_backup::etcd::{Export, import};
 use sha2::{Digest, Sha256};

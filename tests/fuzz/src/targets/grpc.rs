@@ -1,5 +1,5 @@
-//! Calls of etcd's API, as a line with path and `grpc-timeout`, then gRPC frames or the gateway's JSON. The answer does not
-//! depend on the pieces in which the body comes.
+//! Calls of etcd's API, as a line with path and `grpc-timeout`, then gRPC frames or the gateway's
+//! JSON. The answer does not depend on the pieces in which the body comes.
 
 use std::convert::Infallible;
 use std::sync::Arc;

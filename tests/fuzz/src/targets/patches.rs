@@ -1,4 +1,5 @@
-//! Patches of all four types on a pod: each gives an object or an error, and a second merge changes nothing.
+//! Patches of all four types on a pod: each gives an object or an error, and a second merge changes
+//! nothing.
 
 use api_json::json;
 use api_schema::apply::{Writer, apply, typed};

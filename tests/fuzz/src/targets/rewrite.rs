@@ -1,5 +1,5 @@
-//! What a client sends on a connection, before hyper reads it: a rewrite does not depend on the pieces in which the bytes come,
-//! and changes nothing else.
+//! What a client sends on a connection, before hyper reads it: a rewrite does not depend on the
+//! pieces in which the bytes come, and changes nothing else.
 
 use futures::FutureExt;
 use server_wire::rewrite::HTTP2_PREFACE;
@@ -11,7 +11,8 @@ use crate::target::Target;
 
 pub(super) const TARGET: Target = Target { name: "rewrite", seeds, check };
 
-/// This byte stands for a run of letters, so that short inputs have long targets. Three runs make one.
+/// This byte stands for a run of letters, so that short inputs have long targets. Three runs make
+/// one.
 const RUN: u8 = b'~';
 const RUN_BYTES: usize = 11_000;
 /// Enough for two long targets.

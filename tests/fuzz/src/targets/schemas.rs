@@ -1,4 +1,5 @@
-//! Schemas of custom resources, each with a value: an accepted schema leaves nothing to prune twice, and can judge the rest.
+//! Schemas of custom resources, each with a value: an accepted schema leaves nothing to prune
+//! twice, and can judge the rest.
 
 use api_crd::{CustomSchema, validate_schemas};
 use api_json::json;

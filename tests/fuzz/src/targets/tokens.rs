@@ -1,4 +1,5 @@
-//! Bearer tokens of ServiceAccounts and of new nodes: none is an internal error, whatever was signed.
+//! Bearer tokens of ServiceAccounts and of new nodes: none is an internal error, whatever was
+//! signed.
 
 use axum::body::Body;
 use http::Request;

@@ -1,4 +1,5 @@
-//! An operator written with kube-rs, and the life of its definition, through a change of the leader.
+//! An operator written with kube-rs, and the life of its definition, through a change of the
+//! leader.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Acknowledged writes: each is in the log, at the revision that its client was told, above every revision that any client
-//! knew of when the write was sent.
+//! Acknowledged writes: each is in the log, at the revision that its client was told, above every
+//! revision that any client knew of when the write was sent.
 
 use raft_state::{Action, Command, ObjectCommand, Outcome, Payload, Revision};
 

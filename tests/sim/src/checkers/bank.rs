@@ -1,4 +1,5 @@
-//! Atomic transactions: at every revision the accounts of the bank workload sum up to what they began with.
+//! Atomic transactions: at every revision the accounts of the bank workload sum up to what they
+//! began with.
 
 use std::collections::BTreeMap;
 

@@ -8,7 +8,8 @@ use crate::common::client_history::ClientHistory;
 use crate::common::log_id::LogId;
 use crate::common::tasks::ProcessId;
 
-/// Checks one property. Every method adds a sentence to `violations` for each way in which the property fails.
+/// Checks one property. Every method adds a sentence to `violations` for each way in which the
+/// property fails.
 pub trait Checker: Send {
     /// A member applied an entry, or loaded a whole state (then there is no `applied`).
     fn replica(

@@ -1,5 +1,6 @@
-//! The history of objects: every member lists each write of an object once, with its author. Reads of the past are recorded
-//! as reads at an exact revision, and so are held to the same states as what clients saw at the time.
+//! The history of objects: every member lists each write of an object once, with its author. Reads
+//! of the past are recorded as reads at an exact revision, and so are held to the same states as
+//! what clients saw at the time.
 
 use std::collections::BTreeMap;
 

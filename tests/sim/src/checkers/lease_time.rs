@@ -7,7 +7,8 @@ use raft_state::{Command, Outcome};
 use super::checker::{Checker, CommittedEntry, CommittedLog};
 use crate::common::client_history::ClientHistory;
 
-/// Of a hundred parts of its TTL a lease must live so many: clocks run up to a tenth too fast in these worlds.
+/// Of a hundred parts of its TTL a lease must live so many: clocks run up to a tenth too fast in
+/// these worlds.
 const LIVES_PERCENT: u64 = 90;
 
 /// When each lease expired, microseconds.

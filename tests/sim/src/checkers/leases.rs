@@ -1,5 +1,6 @@
-//! A lease ends once, by a revocation or by an expiry that names its grant and was counted in the lease epoch in force;
-//! its keys are deleted with it at one revision, and no key is attached to a lease that is gone.
+//! A lease ends once, by a revocation or by an expiry that names its grant and was counted in the
+//! lease epoch in force; its keys are deleted with it at one revision, and no key is attached to a
+//! lease that is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 

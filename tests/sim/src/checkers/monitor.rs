@@ -1,5 +1,5 @@
-//! The monitor of a world: it sees everything that members apply and that clients are answered, and runs the checkers
-//! on it.
+//! The monitor of a world: it sees everything that members apply and that clients are answered, and
+//! runs the checkers on it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

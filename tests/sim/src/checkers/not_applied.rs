@@ -1,5 +1,5 @@
-//! Refused writes: a write that a client was told was not applied is not applied later either, for the client may have
-//! sent it again.
+//! Refused writes: a write that a client was told was not applied is not applied later either, for
+//! the client may have sent it again.
 
 use std::collections::BTreeSet;
 

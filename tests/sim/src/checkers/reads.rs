@@ -1,5 +1,6 @@
-//! Reads: a linearizable read sees every revision that any client knew of when it was sent, and every read returns
-//! exactly the state at its revision. The order of revisions is the linearization.
+//! Reads: a linearizable read sees every revision that any client knew of when it was sent, and
+//! every read returns exactly the state at its revision. The order of revisions is the
+//! linearization.
 
 use std::collections::BTreeMap;
 

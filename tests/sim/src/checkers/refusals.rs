@@ -1,4 +1,5 @@
-//! Preconditions: an object command succeeds exactly when its expectation holds, by a model of keys and revisions.
+//! Preconditions: an object command succeeds exactly when its expectation holds, by a model of keys
+//! and revisions.
 
 use std::collections::BTreeMap;
 use std::collections::BTreeSet;

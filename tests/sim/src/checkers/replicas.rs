@@ -1,5 +1,5 @@
-//! Replicas: at equal log indexes all members have equal states, whether they applied the log, loaded their disk or
-//! installed a snapshot.
+//! Replicas: at equal log indexes all members have equal states, whether they applied the log,
+//! loaded their disk or installed a snapshot.
 
 use std::collections::BTreeMap;
 

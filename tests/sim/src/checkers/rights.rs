@@ -1,4 +1,5 @@
-//! Rights: a write with a premise takes effect only while the binding exists that it was admitted by.
+//! Rights: a write with a premise takes effect only while the binding exists that it was admitted
+//! by.
 
 use std::collections::BTreeSet;
 

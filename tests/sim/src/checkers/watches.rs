@@ -1,6 +1,6 @@
-//! Watches: a watch gets every event of its prefix above the revision at which it began, once, unchanged, in the order of
-//! revisions; and it has every event up to the progress that it is told. So it is ordered, unique, reliable, resumable and
-//! bookmarked.
+//! Watches: a watch gets every event of its prefix above the revision at which it began, once,
+//! unchanged, in the order of revisions; and it has every event up to the progress that it is told.
+//! So it is ordered, unique, reliable, resumable and bookmarked.
 
 use raft_state::{Event, Revision};
 

@@ -23,7 +23,8 @@ thread_local! {
 #[derive(Clone)]
 pub struct Clock {
     timers: Arc<Mutex<Timers>>,
-    /// Instants exist only as this plus virtual time, so their differences are the same in every run.
+    /// Instants exist only as this plus virtual time, so their differences are the same in every
+    /// run.
     base: Instant,
 }
 

@@ -1,4 +1,5 @@
-//! The cluster as clients see it: the members that serve, and the history in which clients record their calls.
+//! The cluster as clients see it: the members that serve, and the history in which clients record
+//! their calls.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,5 +1,5 @@
-//! What both kinds of worlds are made of: virtual time, tasks, random numbers, faults, and the clients' view of the
-//! cluster.
+//! What both kinds of worlds are made of: virtual time, tasks, random numbers, faults, and the
+//! clients' view of the cluster.
 
 pub mod client_history;
 pub mod clock;

@@ -56,7 +56,8 @@ impl StateImage {
         self.scalars = delta.scalars;
     }
 
-    /// Deletes versions that compactions up to this revision left without a reader, as `raft/log/src/state.rs` does.
+    /// Deletes versions that compactions up to this revision left without a reader, as
+    /// `raft/log/src/state.rs` does.
     pub fn compact(&mut self, to: Revision) {
         let from = self.cleared;
         if from >= to {
@@ -82,7 +83,8 @@ impl StateImage {
         }
     }
 
-    /// Loads the state into memory; `None` when the hash over what was loaded is not the stored one.
+    /// Loads the state into memory; `None` when the hash over what was loaded is not the stored
+    /// one.
     pub fn load(&self, keyring: Arc<dyn Keyring>) -> Option<State> {
         let mut state = State::new(keyring);
         for (place, record) in &self.records {

@@ -36,8 +36,8 @@ impl Spawner {
     }
 }
 
-/// Tasks that can go on, by slot and number. Not in the order in which they were woken: tokio draws that order, not the
-/// seed.
+/// Tasks that can go on, by slot and number. Not in the order in which they were woken: tokio draws
+/// that order, not the seed.
 type ReadyTasks = Arc<Mutex<BTreeMap<(usize, u64), Arc<TaskWaker>>>>;
 
 struct TaskWaker {
@@ -105,13 +105,14 @@ impl Tasks {
         }
     }
 
-    /// Polls one task that can go on; false when there is none. `skew_us` is the error of a machine's wall clock;
-    /// `None` when the machine is paused and its tasks wait.
+    /// Polls one task that can go on; false when there is none. `skew_us` is the error of a
+    /// machine's wall clock; `None` when the machine is paused and its tasks wait.
     pub fn poll_one(&mut self, skew_us: impl Fn(u64) -> Option<i64>) -> bool {
         self.adopt_spawned();
         let task_waker = {
             let mut ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
-            // A task that has ended may have been woken once more, or not: that must not count as a draw.
+            // A task that has ended may have been woken once more, or not: that must not count as a
+            // draw.
             ready.retain(|_, waker| {
                 self.slots[waker.slot]
                     .as_ref()

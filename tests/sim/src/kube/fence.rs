@@ -1,6 +1,8 @@
-//! The self-fencing of a node: the agent's leases as they ship, by a clock that runs up to a tenth too slowly.
+//! The self-fencing of a node: the agent's leases as they ship, by a clock that runs up to a tenth
+//! too slowly.
 //!
-//! The history records how long each pod can have run: until its agent has stopped it, or else until its watchdog kills it.
+//! The history records how long each pod can have run: until its agent has stopped it, or else
+//! until its watchdog kills it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -19,7 +19,8 @@ pub struct WorldRuntime {
     pub process: ProcessId,
     /// The world's time and tasks.
     pub cluster: Arc<Cluster>,
-    /// Whether its wall clock has been wrong. The check at rest looks ahead, and needs both clocks to advance together.
+    /// Whether its wall clock has been wrong. The check at rest looks ahead, and needs both clocks
+    /// to advance together.
     pub has_clock_jumped: AtomicBool,
 }
 

@@ -1,5 +1,5 @@
-//! Kubernetes over a world's store: the API in process, the manager that ships on every member, and nodes with simulated
-//! containers. All of them take the time and random bits from the world.
+//! Kubernetes over a world's store: the API in process, the manager that ships on every member, and
+//! nodes with simulated containers. All of them take the time and random bits from the world.
 
 mod fence;
 pub mod manager;

@@ -1,4 +1,5 @@
-//! A pod on its node: the decisions of the agent for real containers, over a runtime in which every action takes a while.
+//! A pod on its node: the decisions of the agent for real containers, over a runtime in which every
+//! action takes a while.
 
 use api_types::View;
 use api_types::core::{Pod, PodStatus, RestartPolicy};

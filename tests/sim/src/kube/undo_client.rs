@@ -1,4 +1,5 @@
-//! The cluster as the undo that ships reaches it in a world: requests go to one random member until one fails, as with the real client.
+//! The cluster as the undo that ships reaches it in a world: requests go to one random member until
+//! one fails, as with the real client.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -34,7 +35,8 @@ pub const RESOURCES: [(&str, &str, &str); 5] = [
     ("replicasets", "apps/v1", "ReplicaSet"),
 ];
 
-/// A person's client. Its writes name their author; those of the managers name none, and so count as the system's.
+/// A person's client. Its writes name their author; those of the managers name none, and so count
+/// as the system's.
 pub struct UndoClient {
     cluster: Arc<Cluster>,
     rng: Mutex<Rng>,

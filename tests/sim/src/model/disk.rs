@@ -14,7 +14,8 @@ use super::raft::storage::{Checkpoint, Recovered, Write};
 use crate::common::clock::Clock;
 use crate::common::rng::Rng;
 
-/// The files of a member's state while its process runs: apply writes to them, readers of old revisions read them.
+/// The files of a member's state while its process runs: apply writes to them, readers of old
+/// revisions read them.
 #[derive(Clone)]
 pub struct StateFiles {
     checkpoint: Arc<Mutex<Checkpoint>>,
@@ -122,8 +123,9 @@ impl Disk {
         }
     }
 
-    /// The power fails. Writes that were not synced are lost; with `torn`, the first of them may have reached the disk,
-    /// the last of those in part. A partial record fails its checksum and is cut off with all that follows.
+    /// The power fails. Writes that were not synced are lost; with `torn`, the first of them may
+    /// have reached the disk, the last of those in part. A partial record fails its checksum and is
+    /// cut off with all that follows.
     pub fn crash(&mut self, rng: &mut Rng, torn: bool) {
         let pending = std::mem::take(&mut self.pending);
         let kept = if torn { rng.index(pending.len() + 1) } else { 0 };

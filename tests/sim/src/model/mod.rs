@@ -1,7 +1,9 @@
-//! Worlds over a model of Raft: small and fast. The state machine and everything above it are the code that ships.
+//! Worlds over a model of Raft: small and fast. The state machine and everything above it are the
+//! code that ships.
 //!
-//! A [`world::World`] holds the machines, their [`disk`]s and the [`network`]; each runs a [`raft::Raft`]. [`faults`]
-//! act on a world, a [`plan`] is drawn from a seed, and [`run`] puts them together.
+//! A [`world::World`] holds the machines, their [`disk`]s and the [`network`]; each runs a
+//! [`raft::Raft`]. [`faults`] act on a world, a [`plan`] is drawn from a seed, and [`run`] puts
+//! them together.
 
 pub mod disk;
 pub mod faults;

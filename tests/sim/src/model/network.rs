@@ -1,4 +1,5 @@
-//! The network between members: messages are lost, delayed, duplicated and reordered as the faults of the moment say.
+//! The network between members: messages are lost, delayed, duplicated and reordered as the faults
+//! of the moment say.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,7 +1,7 @@
 //! The plan of a model world, drawn from a seed: settings, faults and workloads.
 //!
-//! Swarm testing (Groce et al., ISSTA 2012): each seed leaves most faults and workloads out, for together they mask
-//! each other.
+//! Swarm testing (Groce et al., ISSTA 2012): each seed leaves most faults and workloads out, for
+//! together they mask each other.
 
 use super::faults;
 use super::raft::Timing;

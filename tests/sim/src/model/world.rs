@@ -408,8 +408,9 @@ impl World {
         self.drive(to);
     }
 
-    /// Removes machines that were members and that the committed configuration does not name. A machine that has not
-    /// been a member yet is kept: the current leader may lack the entry that adds it, which a later leader may have.
+    /// Removes machines that were members and that the committed configuration does not name. A
+    /// machine that has not been a member yet is kept: the current leader may lack the entry that
+    /// adds it, which a later leader may have.
     pub fn remove_retired(&mut self) {
         let Some(process) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref())
         else {
@@ -441,7 +442,8 @@ impl World {
         }
     }
 
-    /// Lets clients call members only. A machine that knows of its own removal keeps running, and every call to it times out.
+    /// Lets clients call members only. A machine that knows of its own removal keeps running, and
+    /// every call to it times out.
     fn direct_clients_to_members(&self) {
         let Some(leader) = self.leader().and_then(|id| self.machines.get(&id)?.process.as_ref())
         else {

@@ -1,7 +1,8 @@
-//! Crash points: places inside a snapshot install at which a process can be killed, although none of its tasks waits there.
+//! Crash points: places inside a snapshot install at which a process can be killed, although none
+//! of its tasks waits there.
 //!
-//! The process runs on for the rest of the millisecond. Nothing of that counts: nobody receives what it sends, its
-//! writes to the disk are ignored, and its folder is restored.
+//! The process runs on for the rest of the millisecond. Nothing of that counts: nobody receives
+//! what it sends, its writes to the disk are ignored, and its folder is restored.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

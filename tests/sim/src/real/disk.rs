@@ -65,7 +65,8 @@ pub struct Disk {
     pub hangs: bool,
     /// The process that writes was killed and still runs: its writes are ignored.
     pub ignores_writes: bool,
-    /// The member has discarded a log with entries, and the world has not checked yet that it was allowed to.
+    /// The member has discarded a log with entries, and the world has not checked yet that it was
+    /// allowed to.
     pub(super) was_discarded: bool,
 }
 
@@ -112,8 +113,9 @@ impl Disk {
         }
     }
 
-    /// The power fails. Writes that were not synced are lost; with `torn`, the first of them may have reached the disk,
-    /// the last of those in part. A partial record fails its checksum and is cut off with all that follows.
+    /// The power fails. Writes that were not synced are lost; with `torn`, the first of them may
+    /// have reached the disk, the last of those in part. A partial record fails its checksum and is
+    /// cut off with all that follows.
     pub fn lose_power(&mut self, rng: &mut Rng, torn: bool) {
         let pending = std::mem::take(&mut self.pending);
         let kept = if torn { rng.index(pending.len() + 1) } else { 0 };

@@ -1,4 +1,5 @@
-//! The simulated environment of a process: its machine's disk and files, and the network of the world.
+//! The simulated environment of a process: its machine's disk and files, and the network of the
+//! world.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};

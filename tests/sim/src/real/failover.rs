@@ -1,4 +1,5 @@
-//! Failover times on a LAN with the default settings, in simulated time, which no busy machine stretches.
+//! Failover times on a LAN with the default settings, in simulated time, which no busy machine
+//! stretches.
 //!
 //! Each world times one outage. The seed's faults and workloads follow.
 
@@ -15,7 +16,8 @@ use crate::simulation::SimulatedWorld;
 
 /// A new cluster has formed by then, and its members have measured their links.
 const SETTLED_US: u64 = 2_000_000;
-/// A start, a second for silent peers, and an election. etcd's election timeout alone is between one and two seconds.
+/// A start, a second for silent peers, and an election. etcd's election timeout alone is between
+/// one and two seconds.
 const RESTART_LIMIT_US: u64 = 1_500_000;
 
 /// A fault that stays, and how soon after it every running member must have served a write.
@@ -105,7 +107,8 @@ impl Outage {
     }
 }
 
-/// Sends one write to a member as soon as its store is open. Returns whether it succeeds by `end_us`.
+/// Sends one write to a member as soon as its store is open. Returns whether it succeeds by
+/// `end_us`.
 fn serves_by(world: &mut World, id: u64, end_us: u64) -> bool {
     let (sender, mut outcome) = oneshot::channel();
     let cluster = world.cluster.clone();

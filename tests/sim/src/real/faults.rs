@@ -124,7 +124,8 @@ pub(super) fn leader_alone(world: &mut World, _: &mut Rng, _: u64) {
     cut_between(world, &[leader], &others);
 }
 
-/// Nobody hears the leader any more, and it hears the others so late that they have another leader by then.
+/// Nobody hears the leader any more, and it hears the others so late that they have another leader
+/// by then.
 fn late_answers(world: &mut World, rng: &mut Rng, _: u64) {
     let Some(leader) = world.leader() else { return };
     let delay_us = rng.between(300_000, 800_000);

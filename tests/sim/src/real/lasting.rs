@@ -1,7 +1,8 @@
-//! Lasting conditions: slow links, slow disks and large values that never heal, and the progress that a cluster must make under them.
+//! Lasting conditions: slow links, slow disks and large values that never heal, and the progress
+//! that a cluster must make under them.
 //!
-//! The cluster forms, takes writes without an election, replaces a silent leader, and expires a lease on time. The seed's faults and
-//! workloads follow under the same conditions.
+//! The cluster forms, takes writes without an election, replaces a silent leader, and expires a
+//! lease on time. The seed's faults and workloads follow under the same conditions.
 
 use bytes::Bytes;
 use raft_node::{Autopilot, Limits};
@@ -94,12 +95,14 @@ impl Conditions {
         self.round_trip_us + self.sync_us + if self.loss_permille > 0 { GAP_US } else { 0 }
     }
 
-    /// The limit for an election and a write: etcd's longest election timeout, and the rounds of both with one split vote.
+    /// The limit for an election and a write: etcd's longest election timeout, and the rounds of
+    /// both with one split vote.
     fn election_limit_us(self) -> u64 {
         2 * SECOND_US + 10 * self.round_us()
     }
 
-    /// The limit for a write beside the large values. They cross two links, each after a slow start; twice that time is allowed.
+    /// The limit for a write beside the large values. They cross two links, each after a slow
+    /// start; twice that time is allowed.
     fn write_limit_us(self) -> u64 {
         let transfer_us =
             self.values * self.value_bytes * 8 / self.mbit_per_s + 7 * self.round_trip_us;

@@ -1,5 +1,5 @@
-//! A machine with its disk, and the member's process while it runs: a tokio runtime of its own, whose clock the world
-//! advances.
+//! A machine with its disk, and the member's process while it runs: a tokio runtime of its own,
+//! whose clock the world advances.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -52,7 +52,8 @@ pub struct Machine {
     pub rate_ppm: u64,
     /// Its member was removed from the cluster, and does not come back.
     pub is_removed: bool,
-    /// Its member must keep running, also after its removal, because it can tell that another disk was restored.
+    /// Its member must keep running, also after its removal, because it can tell that another disk
+    /// was restored.
     pub is_witness: bool,
     /// It has lost data, so its member may fence itself.
     pub is_damaged: bool,

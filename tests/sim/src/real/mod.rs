@@ -1,10 +1,10 @@
-//! Worlds over raft/node as it ships, openraft included: everything from the proposal of a client to apply, over a
-//! simulated network, disk and clock.
+//! Worlds over raft/node as it ships, openraft included: everything from the proposal of a client
+//! to apply, over a simulated network, disk and clock.
 //!
-//! Each process has a tokio runtime of its own with its own clock, which the world advances by a millisecond at a time.
-//! A crash drops the runtime with all its tasks, wherever they are. The [`network`] carries calls between members frame
-//! by frame; the log is on a [`disk`] that loses what was not synced. Workloads and checkers are those of the model
-//! worlds.
+//! Each process has a tokio runtime of its own with its own clock, which the world advances by a
+//! millisecond at a time. A crash drops the runtime with all its tasks, wherever they are. The
+//! [`network`] carries calls between members frame by frame; the log is on a [`disk`] that loses
+//! what was not synced. Workloads and checkers are those of the model worlds.
 
 pub mod crash_point;
 pub mod directory_copy;

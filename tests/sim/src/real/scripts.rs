@@ -1,4 +1,5 @@
-//! Scripts: faults in an order to which independent ones combine too seldom. One row each in [`ALL`].
+//! Scripts: faults in an order to which independent ones combine too seldom. One row each in
+//! [`ALL`].
 
 use std::time::Duration;
 
@@ -29,7 +30,8 @@ pub static ALL: &[Script] = &[
     Script { name: "failover", chance_permille: 0, draw: failover::draw },
 ];
 
-/// One member is down until it needs a snapshot, is killed while it installs it, and leads when members join that need one.
+/// One member is down until it needs a snapshot, is killed while it installs it, and leads when
+/// members join that need one.
 fn kill_in_install(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     let limits = &mut plan.settings.limits;
     limits.snapshot_log_bytes = rng.between(4_000, 12_000);
@@ -48,7 +50,8 @@ fn late_answers(rng: &mut Rng, _: &mut Plan) -> Vec<ScheduledFault> {
     (0..4).map(|round| fault("late answers", 800_000 + round * 1_400_000, 880_000, rng)).collect()
 }
 
-/// While one client writes at the leader, it loses some followers and then all, and the members change.
+/// While one client writes at the leader, it loses some followers and then all, and the members
+/// change.
 fn spare_follower(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     (plan.settings.links.delay_us, plan.settings.sync_us) = ((100, 1_000), (50, 500));
     let row = workload("at_leader");
@@ -64,7 +67,8 @@ fn spare_follower(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     (0..3).flat_map(round).collect()
 }
 
-/// Disks are emptied, partly deleted, restored and filled. These worlds are long, so their clients are few, or there are none.
+/// Disks are emptied, partly deleted, restored and filled. These worlds are long, so their clients
+/// are few, or there are none.
 fn disk_loss(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     plan.loses_disks = true;
     plan.settings.members = [1, 3, 3, 3, 5][rng.index(5)];

@@ -1,4 +1,5 @@
-//! The [`Store`] of a member in a real world. Each call runs inside the member's process, and ends with it.
+//! The [`Store`] of a member in a real world. Each call runs inside the member's process, and ends
+//! with it.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -27,7 +28,8 @@ pub struct RealStore {
 }
 
 impl RealStore {
-    /// Runs a call inside the process; `None` when there is no answer in time, or the process has ended.
+    /// Runs a call inside the process; `None` when there is no answer in time, or the process has
+    /// ended.
     fn run<T, F>(
         &self,
         deadline: Instant,

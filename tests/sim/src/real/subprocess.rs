@@ -1,6 +1,7 @@
-//! Runs a real world in a process of its own. Libraries draw random bits from the system when a process begins (tokio
-//! for the order in which it wakes tasks). The binary `sim` returns the same bits each time, so a seed gives the same
-//! world only as the first of its process. A panic also ends only that world.
+//! Runs a real world in a process of its own. Libraries draw random bits from the system when a
+//! process begins (tokio for the order in which it wakes tasks). The binary `sim` returns the same
+//! bits each time, so a seed gives the same world only as the first of its process. A panic also
+//! ends only that world.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -14,7 +15,8 @@ use crate::common::trace::{Step, Trace};
 use crate::overrides::PlanOverrides;
 use crate::simulation::{Totals, WorldResult};
 
-/// Runs the world of a seed in a process of this binary, which is `sim`. Its trace holds the last `steps` steps.
+/// Runs the world of a seed in a process of this binary, which is `sim`. Its trace holds the last
+/// `steps` steps.
 ///
 /// # Panics
 /// When the process cannot be started.

@@ -33,7 +33,8 @@ use crate::simulation::SimulatedWorld;
 pub(super) const STEP_US: u64 = 1_000;
 /// A process that is paused for longer loses its connections: it answers no keep-alive pings.
 const KEEP_ALIVE_US: u64 = 1_000_000;
-/// How long the only founder waits for a call before it founds a cluster, as a master without a member list does.
+/// How long the only founder waits for a call before it founds a cluster, as a master without a
+/// member list does.
 const FOUNDING_DELAY: Duration = Duration::from_secs(3);
 /// The cluster's id.
 const CLUSTER: &str = "simulated";
@@ -292,7 +293,8 @@ impl World {
         self.record(id, "pause", length_us, 0);
     }
 
-    /// Kills the process of a machine when it reaches this point of a snapshot install, and starts it again.
+    /// Kills the process of a machine when it reaches this point of a snapshot install, and starts
+    /// it again.
     pub fn kill_at(&mut self, id: u64, point: CrashPoint) {
         if let Some(machine) = self.machines.get(&id) {
             machine.crash_points.arm(Some(point));
@@ -386,7 +388,8 @@ impl World {
         process.run(now_us, machine.rate_ppm);
         if machine.crash_points.was_killed() {
             self.killed_in_install = Some(id);
-            // From here snapshots are as rare as in production: the next one would mend what the kill has left.
+            // From here snapshots are as rare as in production: the next one would mend what the
+            // kill has left.
             self.settings.limits.snapshot_log_bytes =
                 raft_node::Limits::default().snapshot_log_bytes;
             let power = self.rng.permille(500);
@@ -518,7 +521,8 @@ impl SimulatedWorld for World {
             {
                 machine.paused_until_us = self.clock.now_us();
             }
-            // All members whose addresses a joining machine knows may be gone: a restart gives it the current ones.
+            // All members whose addresses a joining machine knows may be gone: a restart gives it
+            // the current ones.
             let is_joining = |machine: &Machine| {
                 machine.process.as_ref().is_some_and(|process| process.node.is_none())
             };

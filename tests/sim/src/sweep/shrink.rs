@@ -1,4 +1,5 @@
-//! Shrinking: a failing world is made smaller by leaving out faults and workloads, and by ending it sooner.
+//! Shrinking: a failing world is made smaller by leaving out faults and workloads, and by ending it
+//! sooner.
 
 use std::fmt::Write as _;
 
@@ -71,7 +72,8 @@ pub fn shrink(
     (best, result)
 }
 
-/// Describes a failure in words: the findings, the command that replays it, the faults, and the last steps of the trace.
+/// Describes a failure in words: the findings, the command that replays it, the faults, and the
+/// last steps of the trace.
 pub fn report(
     kind: WorldKind<'_>,
     seed: u64,

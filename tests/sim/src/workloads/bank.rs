@@ -1,5 +1,5 @@
-//! Transfers between accounts by etcd transactions, some of them nested, some refused. The sum of all accounts stays
-//! the same.
+//! Transfers between accounts by etcd transactions, some of them nested, some refused. The sum of
+//! all accounts stays the same.
 
 use std::sync::Arc;
 
@@ -76,8 +76,8 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng) {
     cluster.with_history(|history| history.busy -= 1);
 }
 
-/// Moves a sum, if neither account has changed since it was read. From an account to itself it is refused at apply: a
-/// transaction that writes a key twice leaves nothing behind.
+/// Moves a sum, if neither account has changed since it was read. From an account to itself it is
+/// refused at apply: a transaction that writes a key twice leaves nothing behind.
 fn transfer(rng: &mut Rng, from: (u64, (u64, i64)), to: (u64, (u64, i64)), sum: i64) -> Command {
     let unchanged = |number: u64, revision: u64| Compare {
         keys: KeyRange::one(account(number)),

@@ -1,5 +1,6 @@
-//! Deployments that are rolled and scaled, a ReplicaSet that adopts pods, and owners that are deleted before their
-//! dependents. Simulated nodes run the pods; each member runs the manager that ships.
+//! Deployments that are rolled and scaled, a ReplicaSet that adopts pods, and owners that are
+//! deleted before their dependents. Simulated nodes run the pods; each member runs the manager that
+//! ships.
 
 use std::sync::Arc;
 
@@ -17,8 +18,8 @@ use crate::kube::user::{NAMESPACE, User, address};
 
 /// `maxSurge` and `maxUnavailable` of each Deployment.
 pub const SLACK: usize = 1;
-/// The ReplicaSet that adopts pods: its name, and the label that it selects. Part of what a seed makes: with another
-/// name its worlds are others.
+/// The ReplicaSet that adopts pods: its name, and the label that it selects. Part of what a seed
+/// makes: with another name its worlds are others.
 pub const ADOPTER: &str = "herd";
 /// The replicas of that ReplicaSet.
 pub const ADOPTER_SIZE: usize = 3;
@@ -174,7 +175,8 @@ impl Owner {
         json!({"metadata": {"name": name, "namespace": NAMESPACE, "ownerReferences": owners}, "data": {"k": "v"}})
     }
 
-    /// Creates an owner and two dependents: one of it alone, one that has a second owner, which stays.
+    /// Creates an owner and two dependents: one of it alone, one that has a second owner, which
+    /// stays.
     async fn create_owner(&mut self) {
         self.made += 1;
         let (number, made) = (self.number, self.made);

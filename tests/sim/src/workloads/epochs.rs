@@ -1,4 +1,5 @@
-//! Rival managers: each opens an epoch, writes with it for a while, and continues after another has opened a later one.
+//! Rival managers: each opens an epoch, writes with it for a while, and continues after another has
+//! opened a later one.
 
 use std::sync::Arc;
 

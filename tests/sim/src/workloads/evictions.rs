@@ -26,7 +26,8 @@ fn act(rng: &mut Rng, snapshot: &Snapshot) -> Option<Call> {
     Some((SCENARIO.any_pod(rng, snapshot)?, Verb::Evict))
 }
 
-/// A pod whose eviction was charged and then cut off counts as disrupted for two minutes, longer than a world lasts.
+/// A pod whose eviction was charged and then cut off counts as disrupted for two minutes, longer
+/// than a world lasts.
 fn waits_for(snapshot: &Snapshot) -> Option<String> {
     SCENARIO.unless(BUDGETS, snapshot, |budget| {
         let disrupted = budget.status["disruptedPods"].as_object().map_or(0, |pods| pods.len());

@@ -1,4 +1,5 @@
-//! A StatefulSet that asks for a failover, on nodes that fence it. One node stops for a while: its agent hangs, or is cut off.
+//! A StatefulSet that asks for a failover, on nodes that fence it. One node stops for a while: its
+//! agent hangs, or is cut off.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +33,8 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
         .spawn(WORLD, stop_a_node(User::new(cluster.clone(), rng.fork(2000), "user"), switches));
 }
 
-/// The node comes back around the time of the leader's decision, or only when all pods serve on the other.
+/// The node comes back around the time of the leader's decision, or only when all pods serve on the
+/// other.
 async fn stop_a_node(mut user: User, switches: [Arc<AtomicBool>; 2]) {
     wait(&mut user, waits_for).await;
     let number = user.rng.index(switches.len());

@@ -1,4 +1,5 @@
-//! A client that turns the history of objects on, writes under its name, prunes, and reads the past at any member.
+//! A client that turns the history of objects on, writes under its name, prunes, and reads the past
+//! at any member.
 
 use std::sync::Arc;
 
@@ -63,7 +64,8 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng) {
     cluster.with_history(|history| history.busy -= 1);
 }
 
-/// Records some objects at a past revision, and some changes. False when the member has no history yet.
+/// Records some objects at a past revision, and some changes. False when the member has no history
+/// yet.
 fn read(cluster: &Cluster, store: &dyn Store, rng: &mut Rng) -> bool {
     let (live, mut is_whole) = (store.snapshot(), false);
     let Some(table) = store.history_table() else { return false };

@@ -27,7 +27,8 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
 
 /// What the answer to a renewal promises, counted from its arrival as etcd's clients do.
 fn promise_of_answer(id: i64, time: &LeaseTime, sent_us: u64, answered_us: u64) -> LeaseRenewal {
-    // The clocks of the leader and of the member that answers drift apart by up to a fifth during the call.
+    // The clocks of the leader and of the member that answers drift apart by up to a fifth during
+    // the call.
     let from_us = answered_us - (answered_us - sent_us) / 5;
     // etcd's API cannot promise less than a second: 0 means that the lease is gone.
     let ttl_us = u64::try_from(time.left.as_micros()).unwrap_or(u64::MAX).max(1_000_000);

@@ -1,4 +1,5 @@
-//! Jobs, plain and indexed, whose pods succeed, fail or are deleted. None is retried: a backoff would outlast the world.
+//! Jobs, plain and indexed, whose pods succeed, fail or are deleted. None is retried: a backoff
+//! would outlast the world.
 
 use api_json::json;
 use raft_state::Snapshot;

@@ -1,5 +1,5 @@
-//! Leases: granted under few ids, with keys attached, revoked, and expired by rival lease keepers whose leadership may
-//! be over.
+//! Leases: granted under few ids, with keys attached, revoked, and expired by rival lease keepers
+//! whose leadership may be over.
 
 use std::sync::Arc;
 
@@ -32,7 +32,8 @@ async fn run(cluster: Arc<Cluster>, mut rng: Rng, number: u64) {
             0 => Command::OpenLeaseEpoch { holder: number },
             1 => Command::LeaseRevoke { id },
             2 | 3 => {
-                // This member's snapshot may be stale: then the expiry must be refused, or name this very grant.
+                // This member's snapshot may be stale: then the expiry must be refused, or name
+                // this very grant.
                 let grant = store.snapshot().lease(id).map_or(1, |lease| lease.grant);
                 Command::LeaseExpire { id, grant: grant.saturating_sub(rng.below(2)), epoch }
             }

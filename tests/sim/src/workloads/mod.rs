@@ -51,7 +51,8 @@ pub struct Workload {
     pub start: fn(&Arc<Cluster>, &Rng, u64),
 }
 
-/// The row of a scenario. Few worlds draw one: a world with managers takes as long as a hundred without.
+/// The row of a scenario. Few worlds draw one: a world with managers takes as long as a hundred
+/// without.
 macro_rules! scenario {
     ($module:ident, $most:literal) => {
         Workload {

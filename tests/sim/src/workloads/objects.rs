@@ -1,5 +1,5 @@
-//! Clients that write and read the same few objects: create, put, compare-and-set, delete, alone and in batches; reads
-//! of all levels.
+//! Clients that write and read the same few objects: create, put, compare-and-set, delete, alone
+//! and in batches; reads of all levels.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,8 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     spawn(cluster, rng, clients, Shape { keys, pause_us, pick: Cluster::pick });
 }
 
-/// Starts clients that keep the leader busy and ask no follower, so that the leader holds entries back from a spare one.
+/// Starts clients that keep the leader busy and ask no follower, so that the leader holds entries
+/// back from a spare one.
 pub fn start_at_leader(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     spawn(
         cluster,

@@ -1,5 +1,5 @@
-//! Foreground deletion while leaders change: chains of owners, cycles, and dependents that have another owner. Every
-//! deleted owner goes, with all dependents that have no other owner.
+//! Foreground deletion while leaders change: chains of owners, cycles, and dependents that have
+//! another owner. Every deleted owner goes, with all dependents that have no other owner.
 
 use std::sync::Arc;
 
@@ -58,8 +58,8 @@ impl Owner {
         });
     }
 
-    /// Creates a chain: each object but the first is owned by the one before. The last may own the first, or own an object
-    /// together with one that nobody deletes.
+    /// Creates a chain: each object but the first is owned by the one before. The last may own the
+    /// first, or own an object together with one that nobody deletes.
     async fn make(&mut self) {
         self.made += 1;
         let id = format!("{}-{}", self.number, self.made);

@@ -13,7 +13,8 @@ pub static SCENARIO: Scenario = Scenario { name: "quotas", nodes: 0, setup, act,
 pub const PODS_MAX: usize = 2;
 const QUOTAS: Resource = ("", "resourcequotas");
 const ACCOUNTS: Resource = ("", "serviceaccounts");
-/// The pods' ServiceAccount. It is made once the quota is in force, so a member that admits a pod knows the quota.
+/// The pods' ServiceAccount. It is made once the quota is in force, so a member that admits a pod
+/// knows the quota.
 const ACCOUNT: &str = "limited";
 
 fn setup(_: &mut Rng) -> Vec<Call> {

@@ -1,4 +1,5 @@
-//! A right is given and taken away, and clients write through members that still see it, however stale their states are.
+//! A right is given and taken away, and clients write through members that still see it, however
+//! stale their states are.
 
 use std::sync::Arc;
 

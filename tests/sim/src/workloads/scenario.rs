@@ -1,5 +1,5 @@
-//! Scenarios: workloads for controllers, each with a namespace and nodes of its own. Users make random requests; at the end
-//! the cluster must converge.
+//! Scenarios: workloads for controllers, each with a namespace and nodes of its own. Users make
+//! random requests; at the end the cluster must converge.
 
 use std::sync::Arc;
 

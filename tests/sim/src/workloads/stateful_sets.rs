@@ -1,5 +1,5 @@
-//! A StatefulSet that is scaled and rolled, and loses pods. Its claims compete for local volumes, through the binder or
-//! through the scheduler.
+//! A StatefulSet that is scaled and rolled, and loses pods. Its claims compete for local volumes,
+//! through the binder or through the scheduler.
 
 use api_json::json;
 use raft_state::Snapshot;
@@ -10,7 +10,8 @@ use crate::common::rng::Rng;
 pub static SCENARIO: Scenario = Scenario { name: "stateful", nodes: 2, setup, act, waits_for };
 
 const SETS: Resource = ("apps", "statefulsets");
-/// The most replicas, and the number of volumes: a volume that is lost keeps the set from converging.
+/// The most replicas, and the number of volumes: a volume that is lost keeps the set from
+/// converging.
 const SIZE_MAX: u64 = 4;
 
 fn setup(rng: &mut Rng) -> Vec<Call> {

@@ -1,5 +1,6 @@
-//! Undo while leaders change: a user fills a namespace with objects that own each other, deletes one of them or the namespace, and
-//! repeats the undo until it reports no failure. The same objects must be back, with the same owners.
+//! Undo while leaders change: a user fills a namespace with objects that own each other, deletes
+//! one of them or the namespace, and repeats the undo until it reports no failure. The same objects
+//! must be back, with the same owners.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -180,7 +181,8 @@ impl User {
         }
         objects
             .retain(|object| meta(object).labels().contains_key("undo") && !is_terminating(object));
-        // A member that dies in a Service's deletion leaves the address allocated for a while, and the undo takes another.
+        // A member that dies in a Service's deletion leaves the address allocated for a while, and
+        // the undo takes another.
         for spec in objects.iter_mut().filter_map(|object| object.get_mut("spec")?.as_object_mut())
         {
             spec.remove("clusterIP");

@@ -1,4 +1,5 @@
-//! Watchers that break off now and then and resume at another member, from the revision that they have reached.
+//! Watchers that break off now and then and resume at another member, from the revision that they
+//! have reached.
 
 use std::sync::Arc;
 

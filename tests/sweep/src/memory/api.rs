@@ -1,4 +1,5 @@
-//! The three APIs, with the same four calls on each. An item is a ConfigMap in a namespace, or the key `/namespace/name`.
+//! The three APIs, with the same four calls on each. An item is a ConfigMap in a namespace, or the
+//! key `/namespace/name`.
 
 use api_proto::etcd::etcdserverpb as etcd;
 use api_proto::v1;
@@ -106,7 +107,8 @@ pub(super) fn key_range(namespace: &str) -> (Bytes, Bytes) {
     (key(namespace, ""), format!("/{namespace}0").into())
 }
 
-/// The dry run of creating a ConfigMap. It goes through admission and audit, and leaves the store as it is.
+/// The dry run of creating a ConfigMap. It goes through admission and audit, and leaves the store
+/// as it is.
 pub(super) fn dry_run(namespace: &str, value_bytes: usize) -> Call {
     let path = format!("{}?dryRun=All", config_maps(namespace));
     Call::rest("create", Method::POST, path, config_map("large", &"x".repeat(value_bytes)))

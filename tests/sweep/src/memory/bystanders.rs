@@ -1,7 +1,8 @@
 //! Bystanders: modest clients that must not notice what other clients do.
 //!
-//! A bystander has one connection, one item and a watch of it. In each turn it writes the item, waits for the event, reads the item
-//! and lists its namespace. It never retries or reconnects, and stops at its first error.
+//! A bystander has one connection, one item and a watch of it. In each turn it writes the item,
+//! waits for the event, reads the item and lists its namespace. It never retries or reconnects, and
+//! stops at its first error.
 
 use std::time::{Duration, Instant};
 
@@ -48,7 +49,8 @@ pub(super) struct Bystanders {
 }
 
 impl Bystanders {
-    /// Adds all roles at a master, and waits for their first turn. The `excused` outcomes are no errors.
+    /// Adds all roles at a master, and waits for their first turn. The `excused` outcomes are no
+    /// errors.
     pub(super) async fn add(
         &mut self,
         clients: &Clients<'_>,

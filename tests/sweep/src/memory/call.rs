@@ -1,4 +1,5 @@
-//! A call of any of the three APIs, and the rules for its response. Responses are counted, not decoded, which keeps clients cheap.
+//! A call of any of the three APIs, and the rules for its response. Responses are counted, not
+//! decoded, which keeps clients cheap.
 
 use std::time::Duration;
 
@@ -15,11 +16,13 @@ use crate::cluster::JSON;
 
 pub(super) const GRPC: &str = "application/grpc";
 pub(super) const MERGE_PATCH: &str = "application/merge-patch+json";
-/// A client keeps this much of a response: more than the largest object. A stalling client stops reading here.
+/// A client keeps this much of a response: more than the largest object. A stalling client stops
+/// reading here.
 const KEPT_BYTES: usize = 2 << 20;
 /// How long a stalling client or a watcher stays, so that the calls of all clients overlap.
 const HOLD_TIME: Duration = Duration::from_secs(1);
-/// The pause of a slow client after each frame of 16 KiB. It reads 400 kB a second, which is no stall.
+/// The pause of a slow client after each frame of 16 KiB. It reads 400 kB a second, which is no
+/// stall.
 const FRAME_PAUSE: Duration = Duration::from_millis(40);
 /// The paths of etcd's JSON gateway begin with this.
 pub(super) const GATEWAY: &str = "/v3/";

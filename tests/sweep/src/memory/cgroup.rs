@@ -39,7 +39,8 @@ pub(super) struct Cgroup {
     interface: Interface,
 }
 
-/// The nearest cgroup of this process whose children can have a memory limit, so that outer limits stay in force.
+/// The nearest cgroup of this process whose children can have a memory limit, so that outer limits
+/// stay in force.
 fn parent() -> Result<(PathBuf, Interface)> {
     let own = fs::read_to_string("/proc/self/cgroup")?;
     if let Some((_, path)) = own.lines().find_map(|line| line.split_once(":memory:/")) {

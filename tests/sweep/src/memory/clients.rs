@@ -17,7 +17,8 @@ use super::wait::until;
 use crate::seeds::collection_of;
 
 pub(super) const TENANT_GROUP: &str = "tenants";
-/// Clients take turns at being the administrator and these users, so that no limit for one tenant protects the master.
+/// Clients take turns at being the administrator and these users, so that no limit for one tenant
+/// protects the master.
 const TENANTS: [&str; 3] = ["ann", "bob", "eve"];
 /// A client that is always the administrator.
 pub(super) const ADMIN: usize = 0;

@@ -1,6 +1,7 @@
 //! The calls of `trireme.v1` and etcd's API: every method in their descriptors.
 //!
-//! A method whose cost depends on its request has rows in [`requests`]. Any other gets an empty message, which changes no member or user.
+//! A method whose cost depends on its request has rows in [`requests`]. Any other gets an empty
+//! message, which changes no member or user.
 
 use std::sync::LazyLock;
 
@@ -19,7 +20,8 @@ use super::objects::{LABEL, Objects, Target, relabel};
 /// All keys that the search writes begin with this.
 pub(super) const KEY_PREFIX: &str = "/sweep/";
 const KEY_PREFIX_END: &str = "/sweep0";
-/// Its value is small enough to be copied into a response, and large enough for many copies to matter.
+/// Its value is small enough to be copied into a response, and large enough for many copies to
+/// matter.
 const MEDIUM_KEY: &str = "/sweep/medium";
 const MEDIUM_VALUE_BYTES: usize = 15_000;
 /// The lease of the keys, in rounds where they have one.
@@ -79,7 +81,8 @@ pub(super) fn all(target: &Target<'_>) -> Result<Vec<Call>> {
     Ok(calls)
 }
 
-/// A transaction just below etcd's size limit, whose operations take two bytes each until they are decoded.
+/// A transaction just below etcd's size limit, whose operations take two bytes each until they are
+/// decoded.
 static EMPTY_OPERATIONS: LazyLock<Call> = LazyLock::new(|| {
     let request = TxnRequest { success: vec![RequestOp::default(); 700_000], ..Default::default() };
     let call = from_message("etcdserverpb.KV.Txn", &request);

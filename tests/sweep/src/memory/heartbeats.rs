@@ -1,7 +1,8 @@
 //! The check that nodes stay Ready.
 //!
-//! A slow machine can delay heartbeats beyond any grace period. So the check has two parts without a clock: no master ever refuses
-//! a node's heartbeat, and the simulated nodes are Ready after each phase.
+//! A slow machine can delay heartbeats beyond any grace period. So the check has two parts without
+//! a clock: no master ever refuses a node's heartbeat, and the simulated nodes are Ready after each
+//! phase.
 
 use std::time::Duration;
 

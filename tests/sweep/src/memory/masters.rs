@@ -19,7 +19,8 @@ use super::wait::until;
 pub(super) const VOTERS: usize = 3;
 pub(super) const SIMULATED_NODES: usize = 2;
 pub(super) const STORE_BUDGET: &str = "trireme_store_memory_budget_bytes";
-/// A shorter peak may be missing from the report. A kill is never missed, because the kernel counts it.
+/// A shorter peak may be missing from the report. A kill is never missed, because the kernel counts
+/// it.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Settings in the masters' environment.
@@ -105,7 +106,8 @@ impl Masters {
         self.launch(VOTERS, &["add"]).await
     }
 
-    /// The launcher has time limits of its own, so only the master's state counts, and not the launcher's exit code.
+    /// The launcher has time limits of its own, so only the master's state counts, and not the
+    /// launcher's exit code.
     async fn launch(&self, index: usize, arguments: &[&str]) -> Result<()> {
         let master = &self.members[index];
         let former_pid = self.cluster.pid(&master.name).ok();

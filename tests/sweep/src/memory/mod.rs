@@ -1,7 +1,9 @@
-//! The memory search: real masters under a cgroup's memory limit, with broken clients, a full store, every verb, and faults.
+//! The memory search: real masters under a cgroup's memory limit, with broken clients, a full
+//! store, every verb, and faults.
 //!
-//! A round fails if a master is killed, a bystander sees an error, a heartbeat is refused, a refusal is unclear, or a response breaks
-//! off. A round is a fixed amount of work, and waits are judged only on request. See docs/internals/memory-search.md.
+//! A round fails if a master is killed, a bystander sees an error, a heartbeat is refused, a
+//! refusal is unclear, or a response breaks off. A round is a fixed amount of work, and waits are
+//! judged only on request. See docs/internals/memory-search.md.
 
 #![expect(clippy::print_stdout, reason = "a report for people")]
 
@@ -35,7 +37,8 @@ use tokio::signal::unix::{SignalKind, signal};
 /// Set once the search has a network namespace of its own.
 const ISOLATED: &str = "TRIREME_SWEEP_ISOLATED";
 
-/// Runs rounds with consecutive seeds, at least one. The calling program starts again in a network namespace.
+/// Runs rounds with consecutive seeds, at least one. The calling program starts again in a network
+/// namespace.
 ///
 /// # Errors
 /// When a round fails, or the machine cannot run one.

@@ -26,7 +26,8 @@ pub(super) const CONVERTED_VERSIONS: [&str; 2] = ["v2", "v3"];
 const PLACEHOLDER: &str = "{suffix}";
 /// All annotations of an object may have 256 KiB.
 const PADDING_BYTES_MAX: usize = 250_000;
-/// Most lists have a limit, or items that cannot be numbered. After this many refusals the copies are padded instead.
+/// Most lists have a limit, or items that cannot be numbered. After this many refusals the copies
+/// are padded instead.
 const GROWTH_ATTEMPTS: usize = 60;
 
 pub(super) struct Objects<'a> {
@@ -48,7 +49,8 @@ pub(super) struct Target<'a> {
     pub(super) stored: String,
     /// A revision from before the objects were rewritten.
     pub(super) old_revision: u64,
-    /// Whether the client reads long responses to their end, and tries to delete the whole collection. Both take processor time.
+    /// Whether the client reads long responses to their end, and tries to delete the whole
+    /// collection. Both take processor time.
     pub(super) is_thorough: bool,
 }
 
@@ -126,7 +128,8 @@ impl<'a> Objects<'a> {
     }
 
     fn grown(options: &Options, seed: &'a Seed, attempt: usize) -> Option<Self> {
-        // A create drops the status. Finalizers would keep the copies, and missing owners would delete them.
+        // A create drops the status. Finalizers would keep the copies, and missing owners would
+        // delete them.
         let places = seed.places.iter().filter(|place| {
             let path = place.pattern();
             let is_free = place.top() != "metadata"

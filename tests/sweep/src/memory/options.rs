@@ -34,13 +34,15 @@ pub struct Options {
     /// The bytes that the shape adds to each object or key.
     #[arg(long)]
     pub(super) bytes: Option<usize>,
-    /// Sends only the verbs whose name has this text, and prints the responses and the peak of each.
+    /// Sends only the verbs whose name has this text, and prints the responses and the peak of
+    /// each.
     #[arg(long)]
     pub(super) verb: Option<String>,
     /// Runs only these phases after filling the store.
     #[arg(long, value_delimiter = ',')]
     pub(super) phases: Vec<Phase>,
-    /// Runs only these accidents, or all of them if none is named. Phases then run only with --phases.
+    /// Runs only these accidents, or all of them if none is named. Phases then run only with
+    /// --phases.
     #[arg(long, value_delimiter = ',', num_args = 0..)]
     pub(super) accidents: Option<Vec<Accident>>,
     /// Fails if a bystander waits this long for a paused or hung neighbor. Needs a quiet machine.
@@ -120,7 +122,8 @@ pub(super) enum Accident {
 }
 
 impl Accident {
-    /// Whether the neighbor is paused or hung. The other accidents compete with bystanders for processor time.
+    /// Whether the neighbor is paused or hung. The other accidents compete with bystanders for
+    /// processor time.
     pub(super) fn has_wait_limit(self) -> bool {
         let is_paused = matches!(self, Self::PausedRest | Self::PausedGrpc | Self::PausedEtcd);
         is_paused || matches!(self, Self::HungAdmission | Self::HungConversion | Self::HungAudit)
@@ -134,7 +137,8 @@ impl std::fmt::Display for Accident {
 }
 
 impl Options {
-    /// A round that is narrowed to a kind, a verb or phases has only the accidents that are asked for.
+    /// A round that is narrowed to a kind, a verb or phases has only the accidents that are asked
+    /// for.
     pub(super) fn accidents(&self) -> &[Accident] {
         let is_narrowed = self.kind.is_some() || self.verb.is_some() || !self.phases.is_empty();
         match &self.accidents {
@@ -148,7 +152,8 @@ impl Options {
         self.accidents.is_none() || !self.phases.is_empty()
     }
 
-    /// A number below `bound`. It depends only on the seed and `purpose`, so pinning one choice leaves the others.
+    /// A number below `bound`. It depends only on the seed and `purpose`, so pinning one choice
+    /// leaves the others.
     pub(super) fn draw(&self, purpose: &str, bound: usize) -> usize {
         (xxhash_rust::xxh3::xxh3_64_with_seed(purpose.as_bytes(), self.seed) % bound as u64)
             as usize

@@ -1,4 +1,5 @@
-//! The calls of the Kubernetes API: every verb and subresource that discovery lists for a kind, in each form that has code of its own.
+//! The calls of the Kubernetes API: every verb and subresource that discovery lists for a kind, in
+//! each form that has code of its own.
 
 use anyhow::{Result, bail};
 use api_json::{Value, json};

@@ -1,4 +1,5 @@
-//! The phases of a round: a new cluster is filled to its budget, and then gets every verb and faults.
+//! The phases of a round: a new cluster is filled to its budget, and then gets every verb and
+//! faults.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -26,15 +27,18 @@ use super::{fixtures, heartbeats, rest_verbs};
 use crate::seeds::Seed;
 
 const STORE_SIZE: &str = "trireme_store_size_bytes";
-/// The size of a transaction of keys, and of the value that lengthens the log: a third of what etcd allows.
+/// The size of a transaction of keys, and of the value that lengthens the log: a third of what etcd
+/// allows.
 const WRITE_BYTES: usize = 512 << 10;
 /// etcd's limit for a transaction.
 const TXN_KEYS_MAX: usize = 128;
-/// A follower misses this many rewrites at most. They cover a store of large objects, and take little time with small ones.
+/// A follower misses this many rewrites at most. They cover a store of large objects, and take
+/// little time with small ones.
 const REWRITES_MAX: usize = 4000;
 /// The verbs that each client sends during a fault.
 const MIXED_CALLS: usize = 3;
-/// One client in this many is thorough. The number of users does not divide it, so some are tenants.
+/// One client in this many is thorough. The number of users does not divide it, so some are
+/// tenants.
 const THOROUGH_ONE_IN: usize = 9;
 
 struct Round<'a> {
@@ -223,7 +227,8 @@ impl<'a> Round<'a> {
         grpc_verbs::put_keys(keys, value_bytes, *self.options.choose("lease", &[0, 0, LEASE_ID]))
     }
 
-    /// Sends up to `count` numbered writes through all masters. Returns how many were sent, and a refusal.
+    /// Sends up to `count` numbered writes through all masters. Returns how many were sent, and a
+    /// refusal.
     async fn write_until_refused(
         &self,
         count: usize,
@@ -272,7 +277,8 @@ impl<'a> Round<'a> {
             .await
     }
 
-    /// Each reader keeps another generation of the store in memory. Three of them and the store would exceed the limit.
+    /// Each reader keeps another generation of the store in memory. Three of them and the store
+    /// would exceed the limit.
     async fn rewrite_under_slow_readers(&self) -> Result<()> {
         let master = self.options.draw("master of slow readers", VOTERS);
         let reads = [Call::get("list", &self.objects.seed.collection), grpc_verbs::read_keys()?]
@@ -445,7 +451,8 @@ impl<'a> Round<'a> {
             .await?;
         }
 
-        // What controllers have created goes too. No kubelet confirms the deletion of pods on the fixtures' node.
+        // What controllers have created goes too. No kubelet confirms the deletion of pods on the
+        // fixtures' node.
         let namespace = if namespace.is_empty() { "default" } else { namespace };
         for resource in ["pods", "events"] {
             deletions.push(delete(

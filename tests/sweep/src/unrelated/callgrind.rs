@@ -1,7 +1,8 @@
-//! Instruction counts for sections of a test, by callgrind. Unlike times, they do not depend on the machine's load, and virtual
-//! machines often have no hardware counters.
+//! Instruction counts for sections of a test, by callgrind. Unlike times, they do not depend on the
+//! machine's load, and virtual machines often have no hardware counters.
 //!
-//! The test starts itself again under callgrind. That child runs the sections, and the parent reads their profiles.
+//! The test starts itself again under callgrind. That child runs the sections, and the parent reads
+//! their profiles.
 
 use std::collections::BTreeMap;
 use std::process::Command;
@@ -60,7 +61,8 @@ pub(super) fn profiles(test: &str) -> impl Iterator<Item = Profile> {
     })
 }
 
-/// Reads callgrind's format. A function is `(ID) NAME` at its first mention and `(ID)` later, and a cost is `POSITION COUNT`.
+/// Reads callgrind's format. A function is `(ID) NAME` at its first mention and `(ID)` later, and a
+/// cost is `POSITION COUNT`.
 fn parse(text: &str) -> Profile {
     let mut names = BTreeMap::new();
     let mut costs = BTreeMap::<&str, u64>::new();

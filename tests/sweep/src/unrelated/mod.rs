@@ -1,8 +1,10 @@
-//! The test of growth: ten times as many unrelated objects or watches must not double the instructions of an event.
+//! The test of growth: ten times as many unrelated objects or watches must not double the
+//! instructions of an event.
 //!
-//! The limit holds for all that follows from the event together, and for each function of the controllers, the scheduler and the
-//! authorizers. So a costly request cannot hide a scan, and a finding names the function. Some event must make each registered
-//! controller reconcile. An event is one row in [`scenarios::ALL`].
+//! The limit holds for all that follows from the event together, and for each function of the
+//! controllers, the scheduler and the authorizers. So a costly request cannot hide a scan, and a
+//! finding names the function. Some event must make each registered controller reconcile. An event
+//! is one row in [`scenarios::ALL`].
 
 mod callgrind;
 mod objects;
@@ -29,9 +31,11 @@ const JUDGED: [&str; 4] = [
     "server_scheduler::",
     "api_rest::authorization::",
 ];
-/// A function may always grow by so many instructions: a few lookups in a deeper tree can double a small one.
+/// A function may always grow by so many instructions: a few lookups in a deeper tree can double a
+/// small one.
 const SLACK_INSTRUCTIONS: u64 = 20_000;
-/// The watches of the smaller cluster. Only their total is judged, in which the request would hide fewer.
+/// The watches of the smaller cluster. Only their total is judged, in which the request would hide
+/// fewer.
 const WATCHES: usize = 100;
 /// The controller that only a panic wakes.
 const UNREACHABLE_CONTROLLER: &str = "controller-cache";
@@ -192,7 +196,8 @@ fn judge(
         }
     }
 
-    // An exception must be needed. That also shows that the test sees growth. A total can be too near the limit to tell.
+    // An exception must be needed. That also shows that the test sees growth. A total can be too
+    // near the limit to tell.
     let needless = may_grow
         .iter()
         .filter(|part| **part != TOTAL && !growing.iter().any(|finding| finding.contains(**part)));

@@ -1,4 +1,5 @@
-//! The scenarios for the controllers, the scheduler and the authorizers. Each exception says why its functions grow.
+//! The scenarios for the controllers, the scheduler and the authorizers. Each exception says why
+//! its functions grow.
 
 use api_json::json;
 
@@ -85,7 +86,8 @@ pub(super) const ALL: &[Scenario<'static>] = &[
             ("the cluster is configured", configure, &[]),
             ("an API comes and goes", add_and_remove_apis, &[]),
             ("a role is aggregated", add_aggregated_role, &[]),
-            // The warning about an owner in another namespace needs a lookup in each. An index would need the UID of every object.
+            // The warning about an owner in another namespace needs a lookup in each. An index
+            // would need the UID of every object.
             ("an owner is missing", add_stray_dependent, &[TOTAL, "owner_references"]),
         ],
     },
@@ -126,7 +128,8 @@ pub(super) const ALL: &[Scenario<'static>] = &[
         add_unrelated: add_backend,
         events: &[
             ("a pod is annotated", annotate_backend, &[]),
-            // The output grows: Endpoints list all pods, and the budget counts them. `endpoints::slices` is not excepted.
+            // The output grows: Endpoints list all pods, and the budget counts them.
+            // `endpoints::slices` is not excepted.
             (
                 "a pod gets unready",
                 |cluster, round| set_ready(cluster, &name(round), round, "False"),
@@ -164,7 +167,8 @@ fn end_job(cluster: &mut Cluster, round: usize) {
     job["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
     create(cluster, "batch/v1", "Job", 2 * NEW + round, job);
     cluster.delete(&format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs/o{round}"));
-    // Each round has its own class. A prepared one would replay what the scheduler did in an earlier round.
+    // Each round has its own class. A prepared one would replay what the scheduler did in an
+    // earlier round.
     let mut left = pod(&format!("left-{round}"));
     left["metadata"]["finalizers"] = json!(["batch.kubernetes.io/job-tracking"]);
     create(cluster, "v1", "Pod", 3 * NEW + round, left);

@@ -1,5 +1,5 @@
-//! NodeRestriction: a node may change itself and what belongs to its pods. The Node authorizer decides by the path of a
-//! request; this plugin by its object.
+//! NodeRestriction: a node may change itself and what belongs to its pods. The Node authorizer
+//! decides by the path of a request; this plugin by its object.
 
 mod credentials;
 mod node;

@@ -1,4 +1,5 @@
-//! What a node may do to pods: report on its own, delete and evict them, and mirror its static pods.
+//! What a node may do to pods: report on its own, delete and evict them, and mirror its static
+//! pods.
 
 use api_json::Value;
 use api_kinds::core::node::NODE;

@@ -1,4 +1,5 @@
-//! AlwaysPullImages: every image is pulled, so that a pod needs credentials also for an image that its node has.
+//! AlwaysPullImages: every image is pulled, so that a pod needs credentials also for an image that
+//! its node has.
 
 use api_types::View;
 use api_types::core::{

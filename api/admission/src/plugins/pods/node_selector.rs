@@ -1,4 +1,5 @@
-//! PodNodeSelector: new pods get the node selector of their namespace, and may select only what is allowed there.
+//! PodNodeSelector: new pods get the node selector of their namespace, and may select only what is
+//! allowed there.
 
 use api_kinds::core::namespace::NAMESPACE;
 use api_types::core::{Namespace, Pod};

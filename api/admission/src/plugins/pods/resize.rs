@@ -1,4 +1,5 @@
-//! NodeDeclaredFeatureValidator and PodResizeValidator: refuse a resize that the pod's node could never carry out.
+//! NodeDeclaredFeatureValidator and PodResizeValidator: refuse a resize that the pod's node could
+//! never carry out.
 
 use api_kinds::core::node::NODE;
 use api_kinds::equality::same;

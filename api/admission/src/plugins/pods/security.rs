@@ -1,5 +1,5 @@
-//! PodSecurity (KEP-2579): holds pods to the standard that the labels of their namespace name, and warns of workloads whose
-//! pods would be refused.
+//! PodSecurity (KEP-2579): holds pods to the standard that the labels of their namespace name, and
+//! warns of workloads whose pods would be refused.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! ServiceAccount: sets the account of a pod, and mounts its token, the cluster's CA certificate and the namespace.
+//! ServiceAccount: sets the account of a pod, and mounts its token, the cluster's CA certificate
+//! and the namespace.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

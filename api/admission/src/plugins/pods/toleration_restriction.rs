@@ -1,4 +1,5 @@
-//! PodTolerationRestriction: new pods get the tolerations of their namespace, and may have only those that are allowed there.
+//! PodTolerationRestriction: new pods get the tolerations of their namespace, and may have only
+//! those that are allowed there.
 
 use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;

@@ -1,5 +1,6 @@
-//! DefaultTolerationSeconds: pods stay for a limited time on a node that is not ready or not reachable.
-//! ExtendedResourceToleration: a pod that asks for an extended resource tolerates the taint of that name.
+//! DefaultTolerationSeconds: pods stay for a limited time on a node that is not ready or not
+//! reachable. ExtendedResourceToleration: a pod that asks for an extended resource tolerates the
+//! taint of that name.
 
 use api_kinds::pod::is_extended_resource;
 use api_kinds::pod::requests::container_requests;
@@ -21,7 +22,8 @@ pub(crate) const EXTENDED_RESOURCES: Plugin = Plugin {
 };
 
 fn tolerate_outages(review: &mut Review<'_>, pod: &mut Pod) -> Result<(), Refusal> {
-    // At updates too: pods cannot lose tolerations, so a client that leaves them out would be refused.
+    // At updates too: pods cannot lose tolerations, so a client that leaves them out would be
+    // refused.
     if !review.writes() {
         return Ok(());
     }

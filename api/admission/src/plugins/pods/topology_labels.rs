@@ -1,4 +1,5 @@
-//! PodTopologyLabels (KEP-4742): a pod gets the zone and the region of its node as labels, for the downward API.
+//! PodTopologyLabels (KEP-4742): a pod gets the zone and the region of its node as labels, for the
+//! downward API.
 
 use api_json::Value;
 use api_kinds::core::node::NODE;

@@ -1,4 +1,5 @@
-//! The IP families of a Service. They are no defaults: as its addresses, they depend on the cluster, and no field manager owns them.
+//! The IP families of a Service. They are no defaults: as its addresses, they depend on the
+//! cluster, and no field manager owns them.
 
 use api_json::Value;
 use api_types::core::{IPFamily, IPFamilyPolicy, Service, ServiceSpec, ServiceType};
@@ -24,7 +25,8 @@ pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
     let Some(spec) = Service::of_mut(service).get_mut(Service::SPEC) else { return };
     let old = spec_of(old);
     if spec.is(ServiceType::ExternalName) {
-        // Validation refuses the list. A valid policy is dropped, for such a Service has no traffic.
+        // Validation refuses the list. A valid policy is dropped, for such a Service has no
+        // traffic.
         if !spec.cluster_ip().is_empty()
             && spec.cluster_ips().is_empty()
             && spec.cluster_ip() != old.cluster_ip()
@@ -64,7 +66,8 @@ pub(super) fn prepare(service: &mut Value, old: Option<&Value>) {
     }
 }
 
-/// Completes `ipFamilies` of a valid Service from the cluster's families, the primary one first. Returns why that cannot be done.
+/// Completes `ipFamilies` of a valid Service from the cluster's families, the primary one first.
+/// Returns why that cannot be done.
 pub fn assign_families(service: &mut Value, old: Option<&Value>, configured: &[Family]) -> Causes {
     let root = Cursor::<Service>::root(service);
     let (spec, old) = (root.field(Service::SPEC), spec_of(old));

@@ -14,7 +14,8 @@ use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::keep_status;
 use crate::validation::{Cursor, findings_of};
 
-/// Keeps the status, what was allotted and the client does not mention, and drops what the type no longer has.
+/// Keeps the status, what was allotted and the client does not mention, and drops what the type no
+/// longer has.
 pub(super) fn prepare(new: &mut Value, old: &Value) {
     keep_status(new, old);
     let (new, old) = (Service::of_mut(new), Service::of(old).spec());
@@ -64,7 +65,8 @@ fn node_port(port: &ServicePort) -> i64 {
     port.node_port().unwrap_or(0)
 }
 
-/// Ports that name no number on the nodes keep theirs. They are the same port by name, or else by number and protocol.
+/// Ports that name no number on the nodes keep theirs. They are the same port by name, or else by
+/// number and protocol.
 fn keep_node_ports(new: &mut ServiceSpec, old: &ServiceSpec) {
     let Some(ports) = new.get_mut(ServiceSpec::PORTS) else { return };
     let with_protocol = |port: &ServicePort, number: i64| {

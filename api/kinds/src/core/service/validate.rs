@@ -57,7 +57,8 @@ pub(super) fn service(object: &Value) -> Causes {
     })
 }
 
-/// Faults of the addresses are reported alone: Kubernetes finds them when it allocates, before all else.
+/// Faults of the addresses are reported alone: Kubernetes finds them when it allocates, before all
+/// else.
 pub(super) fn select_causes(all: &[Cause], new: &Value, _old: Option<&Value>) -> Causes {
     let mut first = findings_at(new, Service::SPEC, addresses);
     first.retain(|cause| all.contains(cause));

@@ -1,8 +1,10 @@
-//! The effective requests and limits of a pod, by the rules of Kubernetes' `PodRequests` and `PodLimits`.
+//! The effective requests and limits of a pod, by the rules of Kubernetes' `PodRequests` and
+//! `PodLimits`.
 //!
-//! An init container runs beside the sidecars before it, the other containers beside all sidecars, and the pod needs the peak
-//! (KEP-753). Amounts for the whole pod take precedence (KEP-2837), and the overhead is added (KEP-688). During a resize the pod
-//! holds the largest of what it wants, what the node has allocated and what is in force, each summed by itself (KEP-1287).
+//! An init container runs beside the sidecars before it, the other containers beside all sidecars,
+//! and the pod needs the peak (KEP-753). Amounts for the whole pod take precedence (KEP-2837), and
+//! the overhead is added (KEP-688). During a resize the pod holds the largest of what it wants,
+//! what the node has allocated and what is in force, each summed by itself (KEP-1287).
 
 use std::collections::BTreeMap;
 
@@ -79,12 +81,14 @@ impl<N: Into<Text>> FromIterator<(N, Quantity)> for Resources {
 /// Which parts of a pod's status count beside its spec.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Statuses {
-    /// None: what the pod wants. For cgroups, LimitRanges, and the question whether a resize can fit.
+    /// None: what the pod wants. For cgroups, LimitRanges, and the question whether a resize can
+    /// fit.
     #[default]
     Ignored,
     /// Those of the containers. For quotas.
     OfContainers,
-    /// Those of the containers and of the pod as a whole. For the room that the pod takes on its node.
+    /// Those of the containers and of the pod as a whole. For the room that the pod takes on its
+    /// node.
     All,
 }
 
@@ -95,7 +99,8 @@ pub struct Options<'a> {
     pub statuses: Statuses,
     /// Leaves `spec.overhead` out.
     pub exclude_overhead: bool,
-    /// Requests that stand in where a container names none of that resource. A request of zero stays.
+    /// Requests that stand in where a container names none of that resource. A request of zero
+    /// stays.
     pub default_requests: Option<&'a Resources>,
 }
 
@@ -118,7 +123,8 @@ pub fn pod_requests(pod: &Pod, options: Options<'_>) -> Resources {
     requests
 }
 
-/// The effective limits of a pod. A container without a limit adds nothing, and the overhead is added only to limits above zero.
+/// The effective limits of a pod. A container without a limit adds nothing, and the overhead is
+/// added only to limits above zero.
 pub fn pod_limits(pod: &Pod, options: Options<'_>) -> Resources {
     let (spec, status) = (pod.spec(), pod.status());
     let sum = Sum { spec, status, options: Options { default_requests: None, ..options } };
@@ -137,7 +143,8 @@ pub fn pod_limits(pod: &Pod, options: Options<'_>) -> Resources {
     limits
 }
 
-/// What the containers of a spec request at their peak, without amounts for the whole pod and without the overhead.
+/// What the containers of a spec request at their peak, without amounts for the whole pod and
+/// without the overhead.
 pub fn container_requests(spec: &PodSpec) -> Resources {
     peak(spec, |container| Resources::from(container.resources().requests()))
 }
@@ -152,7 +159,8 @@ pub fn is_sidecar(init_container: &Container) -> bool {
     init_container.restart_policy() == "Always"
 }
 
-/// Whether the node has refused the pod's resize for good. The amounts in the spec then hold nothing.
+/// Whether the node has refused the pod's resize for good. The amounts in the spec then hold
+/// nothing.
 pub fn is_resize_infeasible(status: &PodStatus) -> bool {
     status
         .conditions()
@@ -168,8 +176,8 @@ struct Sum<'a> {
 }
 
 impl Sum<'_> {
-    /// The largest of the containers' peaks: by their specs, and by each list that their statuses report. `whole` has the
-    /// node's own sums of those lists.
+    /// The largest of the containers' peaks: by their specs, and by each list that their statuses
+    /// report. `whole` has the node's own sums of those lists.
     fn of_containers<const N: usize>(
         &self,
         wanted: fn(&Container) -> &ResourceList,

@@ -156,7 +156,8 @@ fn sysctls(sysctls: Cursor<'_, ListOf<Sysctl>>, spec: &PodSpec, findings: &mut F
     }
 }
 
-/// The field by which a pod shares the namespace of a sysctl with its host, which the sysctl would then change.
+/// The field by which a pod shares the namespace of a sysctl with its host, which the sysctl would
+/// then change.
 fn shared_namespace(sysctl: &str, spec: &PodSpec) -> Option<Field<PodSpec, bool>> {
     let sysctl = sysctl.replace('/', ".");
     let of_ipc = |name: &str| IPC_SYSCTLS.contains(&name);

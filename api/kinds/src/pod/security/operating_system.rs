@@ -1,4 +1,5 @@
-//! Validation of `spec.os`, of the fields that only one operating system has, and of Windows' security options.
+//! Validation of `spec.os`, of the fields that only one operating system has, and of Windows'
+//! security options.
 
 use api_types::View;
 use api_types::core::{

@@ -1,10 +1,12 @@
 //! Whether a toleration matches a taint, of a node or of a device.
 //!
-//! The views implement the two traits; a compact struct that a cache keeps does so by lending its strings.
+//! The views implement the two traits; a compact struct that a cache keeps does so by lending its
+//! strings.
 
 use api_types::{View, core, resource};
 
-/// The fields of a taint that are matched, or the same fields of a toleration. Absent ones are empty.
+/// The fields of a taint that are matched, or the same fields of a toleration. Absent ones are
+/// empty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaintFields<'a> {
     /// In a toleration, an empty key matches every key.

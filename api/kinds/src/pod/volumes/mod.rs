@@ -66,7 +66,8 @@ const SOURCES: &[Source<Volume>] = sources::table!(Volume {
     IMAGE => image,
 });
 
-/// Findings about the volumes of a spec; the sound ones. A pod's own name is in the names of claims made for it.
+/// Findings about the volumes of a spec; the sound ones. A pod's own name is in the names of claims
+/// made for it.
 pub(super) fn validate<'a>(
     list: &'a Cursor<'a, ListOf<Volume>>,
     pod_name: &str,

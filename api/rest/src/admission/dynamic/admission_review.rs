@@ -1,4 +1,5 @@
-//! The messages of `admission.k8s.io`, in `v1` and `v1beta1`: what a webhook is sent, and what it answers.
+//! The messages of `admission.k8s.io`, in `v1` and `v1beta1`: what a webhook is sent, and what it
+//! answers.
 
 use std::collections::BTreeMap;
 

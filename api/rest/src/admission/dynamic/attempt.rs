@@ -62,8 +62,9 @@ pub(super) struct Attempt<'a> {
 }
 
 impl<'a> Attempt<'a> {
-    /// `None` when nothing is configured, or the request is exempt. A new leader writes the objects of every cluster before
-    /// it runs the controllers that a webhook's pods need, so these are exempt too.
+    /// `None` when nothing is configured, or the request is exempt. A new leader writes the objects
+    /// of every cluster before it runs the controllers that a webhook's pods need, so these are
+    /// exempt too.
     pub(super) fn begin(api: &'a Api, request: &'a Request<'a>, phase: Phase) -> Option<Self> {
         let snapshot = api.store.snapshot();
         let is_configured = [phase.webhooks(), phase.bindings()]

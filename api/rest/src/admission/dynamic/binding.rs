@@ -38,7 +38,8 @@ pub(super) struct BoundPolicy<'a> {
     version: &'static Kind,
 }
 
-/// The policies and bindings whose rules match, by their names. A binding without its policy is ignored.
+/// The policies and bindings whose rules match, by their names. A binding without its policy is
+/// ignored.
 pub(super) fn matching<'a>(attempt: &'a Attempt<'a>) -> Vec<BoundPolicy<'a>> {
     let kind = if attempt.phase == Phase::Mutating {
         &MUTATING_ADMISSION_POLICY

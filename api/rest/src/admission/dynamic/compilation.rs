@@ -19,7 +19,8 @@ use super::webhook;
 /// The longest device selector. The validation of the kind refuses longer ones.
 const SELECTOR_BYTES_MAX: usize = 10 << 10;
 
-/// Findings about the expressions of an object. Those that the `old` object has need only compile as stored ones.
+/// Findings about the expressions of an object. Those that the `old` object has need only compile
+/// as stored ones.
 pub(crate) fn validate_expressions(kind: &Kind, object: &Value, old: Option<&Value>) -> Causes {
     let (mut checker, spec) = (Checker { old, findings: Findings::default() }, Path::root("spec"));
     match kind.builtin_name() {

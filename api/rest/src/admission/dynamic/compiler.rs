@@ -63,7 +63,8 @@ impl Compiler {
         self.env = extend(std::mem::take(&mut self.env));
     }
 
-    /// Compiles a field of the object at a path. Its result must be of one of these types; `dyn` stands for any.
+    /// Compiles a field of the object at a path. Its result must be of one of these types; `dyn`
+    /// stands for any.
     pub(super) fn field<S: View>(
         &mut self,
         parent: &S,

@@ -1,4 +1,5 @@
-//! Which requests a webhook, a policy or a binding applies to: rules, and selectors of namespaces and objects.
+//! Which requests a webhook, a policy or a binding applies to: rules, and selectors of namespaces
+//! and objects.
 
 use api_json::Value;
 use api_kinds::Kind;
@@ -26,7 +27,8 @@ pub(super) struct Matcher {
 }
 
 impl Matcher {
-    /// A webhook has the selectors and the match policy of `MatchResources`, and rules without names.
+    /// A webhook has the selectors and the match policy of `MatchResources`, and rules without
+    /// names.
     pub(super) fn of_webhook(webhook: &MutatingWebhook) -> Self {
         let rules = ListOf::from_json(webhook.rules().json().clone());
         Self { rules: Some(rules), ..Self::of_resources(MatchResources::of(webhook.json())) }

@@ -1,7 +1,8 @@
 //! Dynamic admission: webhooks, and policies in CEL.
 //!
-//! What is compiled from a configuration is kept beside its stored bytes, so there is no cache to keep up to date. Without
-//! configurations a request pays two look-ups in each phase; with them, the comparison of their rules.
+//! What is compiled from a configuration is kept beside its stored bytes, so there is no cache to
+//! keep up to date. Without configurations a request pays two look-ups in each phase; with them,
+//! the comparison of their rules.
 
 mod admission_review;
 mod attempt;
@@ -66,7 +67,8 @@ pub(super) async fn validate(
     attempt.end(verdict, warnings)
 }
 
-/// No webhook is called for a user whose rights may have ended, and a policy's parameters are in no premise.
+/// No webhook is called for a user whose rights may have ended, and a policy's parameters are in no
+/// premise.
 fn require_confirmed(attempt: &Attempt<'_>) -> Result<(), Status> {
     let is_matched =
         || !binding::matching(attempt).is_empty() || !webhook::matching(attempt).is_empty();
@@ -78,7 +80,8 @@ fn require_confirmed(attempt: &Attempt<'_>) -> Result<(), Status> {
         .map_or(Ok(()), |first| Err(first.give_up()))
 }
 
-/// Webhooks are called all at once. Of several refusals the first in the order of configurations counts.
+/// Webhooks are called all at once. Of several refusals the first in the order of configurations
+/// counts.
 async fn run_validating(attempt: &Attempt<'_>, object: &Value) -> Result<(), Status> {
     validating_policy::run(attempt, object).await?;
     let calls: Vec<_> = webhook::matching(attempt)

@@ -1,7 +1,8 @@
 //! The order of mutations, and reinvocation.
 //!
-//! Policies run, then webhooks. If one of them changed the object, there is a second round: of the built-in plugins, and of each
-//! policy and webhook with `reinvocationPolicy: IfNeeded` that has not seen the latest object.
+//! Policies run, then webhooks. If one of them changed the object, there is a second round: of the
+//! built-in plugins, and of each policy and webhook with `reinvocationPolicy: IfNeeded` that has
+//! not seen the latest object.
 
 use api_json::Value;
 use api_schema::apply::has_valid_managers;
@@ -60,7 +61,8 @@ pub(super) fn matching<'a>(attempt: &'a Attempt<'_>) -> Vec<Mutator<'a>> {
     mutators
 }
 
-/// Mutators see the object's managedFields, and may change or remove them. A list that they break is put back.
+/// Mutators see the object's managedFields, and may change or remove them. A list that they break
+/// is put back.
 pub(super) async fn run(
     attempt: &Attempt<'_>,
     object: &mut Value,

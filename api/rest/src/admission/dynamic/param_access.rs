@@ -1,4 +1,5 @@
-//! A policy can quote its parameters in messages, so its author and the author of a binding must be allowed to read them.
+//! A policy can quote its parameters in messages, so its author and the author of a binding must be
+//! allowed to read them.
 
 use api_json::Value;
 use api_kinds::registry;
@@ -13,7 +14,8 @@ use crate::authorization::{Attributes, chain};
 use crate::storage::cached_forms::decoded;
 use crate::{Api, Status};
 
-/// For requests in the group of policies. What cannot be resolved yet takes the right to read everything.
+/// For requests in the group of policies. What cannot be resolved yet takes the right to read
+/// everything.
 pub(super) async fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
     let (context, old) = (request.context, request.old.unwrap_or_default());
     let [binding, old_binding] =

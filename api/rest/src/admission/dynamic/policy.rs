@@ -42,7 +42,8 @@ pub(super) enum Mutation {
 }
 
 impl Policy {
-    /// Compiles a policy of either kind. The fields that both kinds have are read as those of a validating one.
+    /// Compiles a policy of either kind. The fields that both kinds have are read as those of a
+    /// validating one.
     pub(super) fn compile(policy: &Value, params: Type, compiler: &mut Compiler) -> Self {
         let (mutating, policy) =
             (MutatingAdmissionPolicy::of(policy).spec(), ValidatingAdmissionPolicy::of(policy));

@@ -1,4 +1,5 @@
-//! A request as one webhook or policy sees it: in the version that its rules name, and for `/scale` as a Scale.
+//! A request as one webhook or policy sees it: in the version that its rules name, and for `/scale`
+//! as a Scale.
 
 use std::sync::OnceLock;
 
@@ -25,7 +26,8 @@ const SERVER_FIELDS: [MetadataField; 6] = [
     ObjectMeta::DELETION_TIMESTAMP.untyped(),
     ObjectMeta::DELETION_GRACE_PERIOD_SECONDS.untyped(),
 ];
-/// What a new object does not have yet when kube-apiserver shows it to mutators; the name only if it is generated.
+/// What a new object does not have yet when kube-apiserver shows it to mutators; the name only if
+/// it is generated.
 const UNSET_AT_CREATION: &[MetadataField] = &[
     ObjectMeta::UID.untyped(),
     ObjectMeta::CREATION_TIMESTAMP.untyped(),
@@ -141,7 +143,8 @@ impl<'a> Review<'a> {
         Ok(())
     }
 
-    /// Takes a mutated object, once it is checked, pruned and defaulted. Returns whether it differs.
+    /// Takes a mutated object, once it is checked, pruned and defaulted. Returns whether it
+    /// differs.
     pub(super) fn mutate(&mut self, mut mutated: Value) -> Result<bool, String> {
         let Some(schema) = self.schema() else { return Ok(false) };
         let checked = match self.object_type() {

@@ -1,4 +1,5 @@
-//! Type checking of a policy against the kinds that its rules name. It only warns: policies run on untyped objects.
+//! Type checking of a policy against the kinds that its rules name. It only warns: policies run on
+//! untyped objects.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! ValidatingAdmissionPolicy: every binding runs, also after a denial, so that warnings and the audit log are whole.
+//! ValidatingAdmissionPolicy: every binding runs, also after a denial, so that warnings and the
+//! audit log are whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 

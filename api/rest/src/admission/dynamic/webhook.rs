@@ -39,7 +39,8 @@ pub(super) fn matching<'a>(attempt: &'a Attempt<'_>) -> Vec<&'a Webhook> {
         .collect()
 }
 
-/// Compiles a configuration of either kind: a validating webhook has the fields of a mutating one, but for `reinvocationPolicy`.
+/// Compiles a configuration of either kind: a validating webhook has the fields of a mutating one,
+/// but for `reinvocationPolicy`.
 pub(super) fn compile(configuration: &Value, compiler: &mut Compiler) -> Vec<Webhook> {
     let configuration = MutatingWebhookConfiguration::of(configuration);
     let compile = |(index, webhook): (usize, &MutatingWebhook)| {

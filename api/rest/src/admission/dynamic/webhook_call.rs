@@ -36,7 +36,8 @@ pub(super) async fn validate(
     call(webhook, &review).await.map(drop)
 }
 
-/// Returns whether the object changed; `None` when the webhook does not apply. `turn` names the call in the audit log.
+/// Returns whether the object changed; `None` when the webhook does not apply. `turn` names the
+/// call in the audit log.
 pub(super) async fn mutate(
     attempt: &Attempt<'_>,
     webhook: &Webhook,

@@ -19,7 +19,8 @@ pub(super) async fn put(
     let (context, mut turn) = (request.context, None);
     let mut charges = ledger::current(api, request, demand).await?;
     loop {
-        // The leader refuses the command with a conflict when the feature level has dropped meanwhile.
+        // The leader refuses the command with a conflict when the feature level has dropped
+        // meanwhile.
         if !(api.config.all_know_atomic_writes)() {
             drop(turn);
             return Box::pin(super::two_step::put(api, request, demand, write.clone())).await;
@@ -54,13 +55,15 @@ pub(super) async fn put(
                 if !is_outdated(api, write) => {}
             outcome => return outcome,
         }
-        // The refused command has confirmed this snapshot. During another round there could be room again, for another lost race.
+        // The refused command has confirmed this snapshot. During another round there could be room
+        // again, for another lost race.
         charges =
             ledger::at(request, demand, &api.store.snapshot()).map_err(WriteError::OnSnapshot)?;
     }
 }
 
-/// The charges as the log orders them. Without that, whole quotas are written over the revisions that were read.
+/// The charges as the log orders them. Without that, whole quotas are written over the revisions
+/// that were read.
 fn ordered(api: &Api, demand: &Demand, charges: &[Charge]) -> Option<Vec<raft_state::Charge>> {
     (api.config.all_know_charges)()
         .then(|| charges.iter().map(|charge| charge.ordered(demand)).collect())?

@@ -18,7 +18,8 @@ use crate::storage::codec;
 use crate::storage::write::WriteError;
 use crate::{Api, Status};
 
-/// What a request's write asks of quotas, if one may charge or refuse it. A creation that a quota binds nearly always is charged.
+/// What a request's write asks of quotas, if one may charge or refuse it. A creation that a quota
+/// binds nearly always is charged.
 pub(crate) fn demand(api: &Api, request: &Request<'_>, new: &Value) -> Option<Box<Demand>> {
     let write = Write {
         kind: request.context.kind,
@@ -40,7 +41,8 @@ pub(crate) fn demand(api: &Api, request: &Request<'_>, new: &Value) -> Option<Bo
     .then_some(demand)
 }
 
-/// The charges to those quotas of a snapshot that a write uses more of; an error when one refuses it.
+/// The charges to those quotas of a snapshot that a write uses more of; an error when one refuses
+/// it.
 pub(super) fn at(
     request: &Request<'_>,
     demand: &Demand,

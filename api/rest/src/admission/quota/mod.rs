@@ -1,5 +1,6 @@
-//! ResourceQuota: objects and the usage of their quotas are written by one command, if the quotas have room for them when it is
-//! applied. So no two writes take the same room, through whichever masters, and a write that fails takes none.
+//! ResourceQuota: objects and the usage of their quotas are written by one command, if the quotas
+//! have room for them when it is applied. So no two writes take the same room, through whichever
+//! masters, and a write that fails takes none.
 
 mod atomic;
 mod ledger;

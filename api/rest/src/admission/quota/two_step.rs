@@ -1,5 +1,5 @@
-//! Quota charging in two steps, while a master of an earlier build may be a member: quotas are charged before the object is
-//! written, and their charges are pending in between.
+//! Quota charging in two steps, while a master of an earlier build may be a member: quotas are
+//! charged before the object is written, and their charges are pending in between.
 
 use api_admission::quota::{Demand, PENDING_CHARGES, Resources};
 use api_types::View;
@@ -11,7 +11,8 @@ use crate::Api;
 use crate::admission::request::Request;
 use crate::storage::write::{WriteError, commit};
 
-/// Tries until the quotas refuse the object or stand still. The deadline of the request bounds that.
+/// Tries until the quotas refuse the object or stand still. The deadline of the request bounds
+/// that.
 pub(super) async fn put(
     api: &Api,
     request: &Request<'_>,
@@ -72,7 +73,8 @@ async fn settle(api: &Api, request: &Request<'_>, key: &[u8]) {
     }
 }
 
-/// Writes a quota alone, with a change to its number of pending charges. Returns false when it has changed.
+/// Writes a quota alone, with a change to its number of pending charges. Returns false when it has
+/// changed.
 async fn write_quota(
     api: &Api,
     request: &Request<'_>,

@@ -33,7 +33,8 @@ impl ActiveAuthentication {
         Self(Arc::new(RwLock::new(Arc::new(configuration))))
     }
 
-    /// Puts another configuration in force. An unchanged issuer keeps its keys, so its users stay logged in while it is down.
+    /// Puts another configuration in force. An unchanged issuer keeps its keys, so its users stay
+    /// logged in while it is down.
     ///
     /// # Errors
     /// When the field `anonymous` differs.

@@ -28,7 +28,8 @@ pub(super) struct KeySet {
 }
 
 impl KeySet {
-    /// Whether a key has signed a token. `fetch` is awaited when the keys are old or none fits; if it fails, they stay.
+    /// Whether a key has signed a token. `fetch` is awaited when the keys are old or none fits; if
+    /// it fails, they stay.
     pub(super) async fn verifies(
         &self,
         token: &Unverified<'_>,

@@ -1,4 +1,5 @@
-//! What a node may ask for. The NodeRestriction admission plugin narrows which objects it may write.
+//! What a node may ask for. The NodeRestriction admission plugin narrows which objects it may
+//! write.
 
 use std::sync::LazyLock;
 

@@ -1,7 +1,7 @@
 //! The graph of the Node authorizer: which nodes an object is needed on.
 //!
-//! Edges lead from Secrets, ConfigMaps, accounts and claims to the nodes of the pods that refer to them, and from
-//! PersistentVolumes and their Secrets to claims.
+//! Edges lead from Secrets, ConfigMaps, accounts and claims to the nodes of the pods that refer to
+//! them, and from PersistentVolumes and their Secrets to claims.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry::Occupied;

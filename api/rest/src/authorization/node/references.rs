@@ -3,7 +3,8 @@
 use api_types::View;
 use api_types::core::{EphemeralContainer, PersistentVolumeSpec, Pod};
 
-/// Resource and name of every object that a pod needs of its namespace. Names may be empty or repeated.
+/// Resource and name of every object that a pod needs of its namespace. Names may be empty or
+/// repeated.
 pub(super) fn of_pod(pod: &Pod) -> Vec<(&'static str, String)> {
     let (spec, status) = (pod.spec(), pod.status());
     let mut found = Vec::new();

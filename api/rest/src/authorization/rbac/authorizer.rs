@@ -18,7 +18,8 @@ static DEFAULTS: LazyLock<Policy> = LazyLock::new(|| {
 #[derive(Clone, Copy)]
 pub(crate) struct Rbac<'a> {
     stored: &'a Policy,
-    /// The default policy while it is not stored: in a rolling upgrade the leader may be a build that does not write it.
+    /// The default policy while it is not stored: in a rolling upgrade the leader may be a build
+    /// that does not write it.
     defaults: Option<&'a Policy>,
 }
 

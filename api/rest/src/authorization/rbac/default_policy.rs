@@ -1,8 +1,10 @@
 //! The default roles and bindings, and how stored ones are reconciled with them.
 //!
-//! In the tables an object is a line `<kind> [<namespace>/]<name> [<option>…]`. `aggregated` gathers the roles that have
-//! `into=<its name>`; `role=<name>` names the role of a binding, where that is not the binding's own name. Indented lines
-//! follow: subjects, `<kind> [<namespace>/]<name>`, or rules, `<verbs> <paths>` or `<verbs> <groups> <resources> [<names>]`.
+//! In the tables an object is a line `<kind> [<namespace>/]<name> [<option>…]`. `aggregated`
+//! gathers the roles that have `into=<its name>`; `role=<name>` names the role of a binding, where
+//! that is not the binding's own name. Indented lines follow: subjects,
+//! `<kind> [<namespace>/]<name>`, or rules, `<verbs> <paths>` or
+//! `<verbs> <groups> <resources> [<names>]`.
 
 use api_json::Value;
 use api_kinds::rbac::ROLE;
@@ -19,7 +21,8 @@ const TABLES: [&str; 2] =
 /// An object with `false` in this annotation is left as it is.
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 
-/// All default objects. Aggregated roles have their rules already, so that a new cluster does not wait for the controller.
+/// All default objects. Aggregated roles have their rules already, so that a new cluster does not
+/// wait for the controller.
 pub(crate) fn objects() -> Vec<Value> {
     let mut objects = Vec::new();
     let mut lines =
@@ -116,7 +119,8 @@ fn rule(line: &str) -> PolicyRule {
     rule
 }
 
-/// A stored object with the rules, subjects and labels that it lacks of its default; `None` when it stays as it is.
+/// A stored object with the rules, subjects and labels that it lacks of its default; `None` when it
+/// stays as it is.
 pub(crate) fn reconciled(stored: &Value, default: &Value) -> Option<Value> {
     let (mut binding, wanted) = (RoleBinding::of(stored).clone(), RoleBinding::of(default));
     if binding.metadata().annotations().at(AUTOUPDATE) == "false"

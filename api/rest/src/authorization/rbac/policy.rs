@@ -1,4 +1,5 @@
-//! The index of roles and bindings: by namespace, then by subject, so that a request meets only the bindings of its user.
+//! The index of roles and bindings: by namespace, then by subject, so that a request meets only the
+//! bindings of its user.
 
 use std::collections::HashMap;
 use std::sync::Arc;

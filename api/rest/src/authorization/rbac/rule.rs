@@ -107,7 +107,8 @@ impl Rule {
         rule
     }
 
-    /// Rules without verbs, one for each path, and for each combination of group, resource and name.
+    /// Rules without verbs, one for each path, and for each combination of group, resource and
+    /// name.
     fn targets(&self) -> Vec<Self> {
         let mut targets: Vec<Self> =
             self.paths.iter().map(|path| Self { paths: one(path), ..Self::default() }).collect();
@@ -122,7 +123,8 @@ impl Rule {
         targets
     }
 
-    /// Whether it allows a verb on all of a target. A wildcard in the target is covered by a wildcard only.
+    /// Whether it allows a verb on all of a target. A wildcard in the target is covered by a
+    /// wildcard only.
     fn covers(&self, verb: &str, target: &Self) -> bool {
         let [group, resource, name, path] =
             [&target.groups, &target.resources, &target.names, &target.paths]

@@ -1,4 +1,5 @@
-//! Static tokens, bootstrap tokens, tokens in Secrets, front proxies, and clients without credentials.
+//! Static tokens, bootstrap tokens, tokens in Secrets, front proxies, and clients without
+//! credentials.
 
 use api_json::{Value, json};
 use api_rest::access::FrontProxy;

@@ -24,7 +24,8 @@ async fn allow(server: &Server, verb: &str, subresource: &str, names: &[&str]) {
     server.post(&format!("{RBAC}/clusterrolebindings"), &binding(&name, &name)).await.ok();
 }
 
-/// Patches the status as a ServiceAccount whose token is bound to a node. Returns the message of a refusal.
+/// Patches the status as a ServiceAccount whose token is bound to a node. Returns the message of a
+/// refusal.
 async fn write(server: &Server, node: &str, status: &Value) -> String {
     let headers = [
         ("content-type", "application/merge-patch+json"),

@@ -1,4 +1,5 @@
-//! A tenant's writes through a member whose snapshot is old. The clock stands still, so that its last confirmation stays recent.
+//! A tenant's writes through a member whose snapshot is old. The clock stands still, so that its
+//! last confirmation stays recent.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
@@ -220,7 +221,8 @@ async fn an_attempt_in_vain_is_followed_by_a_pause() {
     assert_eq!([scene.create("b").await, scene.create("c").await], [(201, 1), (201, 0)]);
 }
 
-/// Changes of the pod `first`: method, media type, subresource, body, code, and how often the quorum is asked.
+/// Changes of the pod `first`: method, media type, subresource, body, code, and how often the
+/// quorum is asked.
 fn changes() -> [(&'static str, &'static str, &'static str, Value, u16, usize); 7] {
     let labelled = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "first", "labels": {"a": "b"}}});
     let mut reported = pod("first");

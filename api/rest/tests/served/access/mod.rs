@@ -80,7 +80,8 @@ fn webhook() -> Webhook {
     Webhook::new("https://webhook.test")
 }
 
-/// The files beside a configuration: `/name` is the kubeconfig of `https://name`, whose one user has the token `name`.
+/// The files beside a configuration: `/name` is the kubeconfig of `https://name`, whose one user
+/// has the token `name`.
 struct Files;
 
 impl ConfigFiles for Files {

@@ -1,4 +1,5 @@
-//! Webhooks, policies, aggregated APIs and proxies. Every server that is dialled is a router in this process.
+//! Webhooks, policies, aggregated APIs and proxies. Every server that is dialled is a router in
+//! this process.
 
 mod aggregation;
 mod connections;

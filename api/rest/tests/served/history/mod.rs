@@ -1,4 +1,5 @@
-//! The history of objects: the list of changes, the API at a past moment, rights, bounds and purges.
+//! The history of objects: the list of changes, the API at a past moment, rights, bounds and
+//! purges.
 
 use std::sync::Arc;
 use std::time::Duration;

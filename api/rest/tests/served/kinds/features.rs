@@ -148,7 +148,8 @@ async fn a_gate_that_is_turned_off_ends_its_rule() {
     let autoscaler = json!({"spec": {"scaleTargetRef": target, "maxReplicas": 1}});
     let strict = Gate::StrictIPCIDRValidation;
     let all = Server::new().await;
-    // With the gate on, the answer has this code and the text. With the gate off, it is a success without the text.
+    // With the gate on, the answer has this code and the text. With the gate off, it is a success
+    // without the text.
     for (gate, path, mut object, code, text) in [
         (
             strict,

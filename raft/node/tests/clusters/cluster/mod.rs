@@ -1,4 +1,5 @@
-//! A cluster in one process, on loopback. Each member has a data folder and a certificate of its own.
+//! A cluster in one process, on loopback. Each member has a data folder and a certificate of its
+//! own.
 
 #![allow(unreachable_pub)]
 
@@ -68,8 +69,8 @@ pub type Exits = Arc<Mutex<Vec<(u64, String)>>>;
 pub struct Cluster {
     pub faults: Arc<Faults>,
     pub authority: Authority,
-    /// The machines, by slot, each with its addresses and a folder. The first slots belong to the first members, and
-    /// have their ids.
+    /// The machines, by slot, each with its addresses and a folder. The first slots belong to the
+    /// first members, and have their ids.
     members: Vec<Member>,
     first: usize,
     folder: PathBuf,
@@ -95,7 +96,8 @@ fn listen(member: &Member) -> SocketAddr {
     member.peer_address.parse().expect("an address")
 }
 
-/// A free port below those that outgoing connections take: a member's port must still be free when it starts again.
+/// A free port below those that outgoing connections take: a member's port must still be free when
+/// it starts again.
 fn free_address() -> SocketAddr {
     static NEXT: AtomicU64 = AtomicU64::new(0);
     let start = u64::from(std::process::id()) * 97;
@@ -271,7 +273,8 @@ impl Cluster {
     }
 
     pub async fn try_start(&self, config: NodeConfig) -> Result<Arc<Node>, StartError> {
-        // A start that fails or is dropped ends a real process. Here its tasks close the port a little later.
+        // A start that fails or is dropped ends a real process. Here its tasks close the port a
+        // little later.
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.set_reuseaddr(true).expect("an option");
         wait_for("the release of the port", move || socket.bind(config.peer_listen).ok()).await;
@@ -336,7 +339,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until all running members are ready in one term, and have applied the feature level that a new cluster stores.
+    /// Waits until all running members are ready in one term, and have applied the feature level
+    /// that a new cluster stores.
     pub async fn settle(&self) {
         let has_level = |node: &Arc<Node>| {
             node.snapshot()
@@ -386,8 +390,8 @@ impl Cluster {
         name
     }
 
-    /// Writes 300 objects, and more until all that run have purged them from their logs: a member that rejoins then
-    /// needs a snapshot, whoever leads.
+    /// Writes 300 objects, and more until all that run have purged them from their logs: a member
+    /// that rejoins then needs a snapshot, whoever leads.
     pub async fn fill(&self, leader: u64, names: &str) {
         let node = self.node(leader).clone();
         for n in 0..300 {
@@ -426,7 +430,8 @@ pub fn copy_folder(from: &Path, to: &Path) {
 }
 
 impl Drop for Cluster {
-    /// Waits for the members' threads: the database does not like to be used while the process exits.
+    /// Waits for the members' threads: the database does not like to be used while the process
+    /// exits.
     fn drop(&mut self) {
         let nodes: Vec<_> = self.nodes.drain(..).flatten().collect();
         let ended = std::thread::spawn(move || {

@@ -1,4 +1,5 @@
-//! `trireme certs`: the certificates of a cluster whose masters do not share a folder (docker compose, machines).
+//! `trireme certs`: the certificates of a cluster whose masters do not share a folder (docker
+//! compose, machines).
 
 mod admin_kubeconfig;
 mod overwrite;
@@ -36,15 +37,18 @@ pub struct Args {
 
 #[derive(Debug, clap::Subcommand)]
 enum Command {
-    /// Issue missing certificates, and renew those past two thirds of their lifetime. Running processes reload them.
+    /// Issue missing certificates, and renew those past two thirds of their lifetime. Running
+    /// processes reload them.
     Issue(Issue),
     /// Issue a client certificate for a person, or for Prometheus (--group=system:monitoring).
     Client(Client),
-    /// Revoke client certificates: every master and node refuses them within a second, on open connections too.
+    /// Revoke client certificates: every master and node refuses them within a second, on open
+    /// connections too.
     Revoke(revocations::Revoke),
     /// List revoked certificates.
     Revocations(revocations::List),
-    /// Replace the CA without downtime; the old one stays trusted. Run as root on an installed master.
+    /// Replace the CA without downtime; the old one stays trusted. Run as root on an installed
+    /// master.
     RotateCa(rotation::Args),
     /// Stop trusting the CA that `rotate-ca` has replaced.
     RetireCa {
@@ -71,7 +75,8 @@ struct Issue {
     /// Output directory for the administrator's certificate and kubeconfig.
     #[arg(long)]
     admin: PathBuf,
-    /// Server URL to write into the kubeconfig. [default: the one that it has, or port 6440 of 127.0.0.1]
+    /// Server URL to write into the kubeconfig. [default: the one that it has, or port 6440 of
+    /// 127.0.0.1]
     #[arg(long)]
     server: Option<String>,
     /// A master and its --tls-dir. Repeatable.

@@ -1,4 +1,5 @@
-//! Overwrite protection: `trireme certs` writes into directories that may hold the only copy of a key.
+//! Overwrite protection: `trireme certs` writes into directories that may hold the only copy of a
+//! key.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,8 @@ pub fn is_of_a_master(directory: &Path) -> bool {
     ["ca.key", "secrets.key"].iter().any(|name| directory.join(name).exists())
 }
 
-/// Fails if a directory has keys, and trusts only other CAs. Without an `authority` a new CA would be made.
+/// Fails if a directory has keys, and trusts only other CAs. Without an `authority` a new CA would
+/// be made.
 pub fn check_cluster(directory: &Path, authority: Option<&CertificateAuthority>) -> Result<()> {
     let ca = directory.join("ca.crt");
     let mut files = fs::read_dir(directory).into_iter().flatten().flatten();
@@ -94,7 +96,8 @@ pub fn write_ca(directory: &Path, authority: &CertificateAuthority) -> Result<()
     Ok(())
 }
 
-/// Copies the authority's keyring to the masters, except where a key would be lost. An authority without one takes a master's.
+/// Copies the authority's keyring to the masters, except where a key would be lost. An authority
+/// without one takes a master's.
 pub fn distribute_keyring(source: &Path, targets: &[PathBuf]) -> Result<()> {
     let (present, missing): (Vec<&PathBuf>, Vec<&PathBuf>) =
         targets.iter().partition(|path| path.exists());

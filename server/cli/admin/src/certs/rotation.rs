@@ -1,7 +1,8 @@
-//! `trireme certs rotate-ca` and `retire-ca`: they take the masters through the stages of `trireme_pki::rotation`.
+//! `trireme certs rotate-ca` and `retire-ca`: they take the masters through the stages of
+//! `trireme_pki::rotation`.
 //!
-//! A stage begins when every master and every ready node has finished the one before. This master gets each stage first, so its
-//! files say where a run goes on that was interrupted.
+//! A stage begins when every master and every ready node has finished the one before. This master
+//! gets each stage first, so its files say where a run goes on that was interrupted.
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! An administrator's access to the masters' gRPC API: by a kubeconfig, the directory of a local cluster, or certificates and
-//! addresses. A store without Kubernetes has no kubeconfig.
+//! An administrator's access to the masters' gRPC API: by a kubeconfig, the directory of a local
+//! cluster, or certificates and addresses. A store without Kubernetes has no kubeconfig.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -40,7 +40,8 @@ impl ClusterAccess {
         grpc_client(self.kubernetes()?, deadline)
     }
 
-    /// The client of `snapshot save`. Backup jobs rely on this machine's cluster taking precedence over `KUBECONFIG`.
+    /// The client of `snapshot save`. Backup jobs rely on this machine's cluster taking precedence
+    /// over `KUBECONFIG`.
     pub fn backup_client(&self) -> Result<Client> {
         let dir = self.local_dir();
         let options = if self.common.selects_kubeconfig() {

@@ -57,7 +57,8 @@ pub fn status(
     Ok(())
 }
 
-/// Prints the members of a cluster without a leader. They have no roles, so that no script takes them for working voters.
+/// Prints the members of a cluster without a leader. They have no roles, so that no script takes
+/// them for working voters.
 pub fn outage(output: Output, outage: &Outage<'_>) {
     let members = outage.members.iter().map(|member| {
         json!({
@@ -90,7 +91,8 @@ pub fn outage(output: Output, outage: &Outage<'_>) {
     }
 }
 
-/// A line with the ranges of the members' measurements and timeouts; `None` when no member reports them.
+/// A line with the ranges of the members' measurements and timeouts; `None` when no member reports
+/// them.
 fn timing(status: &v1::ClusterStatusResponse) -> Option<String> {
     let range = |micros: fn(v1::MemberTiming) -> u64| {
         let all = || {

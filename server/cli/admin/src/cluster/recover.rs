@@ -16,7 +16,8 @@ use trireme_process::say;
 
 use crate::output::Output;
 
-/// A master that accepts a connection within this is alive. It allows for a distant master and a lost packet.
+/// A master that accepts a connection within this is alive. It allows for a distant master and a
+/// lost packet.
 const PROBE_LIMIT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, clap::Args)]
@@ -86,8 +87,8 @@ impl Recover {
     }
 }
 
-/// Root runs the command again as the directory's owner: RocksDB would follow that user's links, and leave files that the master
-/// cannot write.
+/// Root runs the command again as the directory's owner: RocksDB would follow that user's links,
+/// and leave files that the master cannot write.
 fn become_owner(data_dir: &Path) -> Result<()> {
     match std::fs::metadata(data_dir) {
         Ok(found) if found.uid() != 0 && rustix::process::geteuid().is_root() => {

@@ -1,4 +1,5 @@
-//! `trireme cluster status`: the leader's view of the members, or without a leader what the reachable masters know.
+//! `trireme cluster status`: the leader's view of the members, or without a leader what the
+//! reachable masters know.
 
 use std::time::Duration;
 
@@ -14,9 +15,11 @@ use super::print;
 use crate::outage::{Outage, fetch_report};
 use crate::output::Output;
 
-/// A leader on a LAN answers within this time, also after a failover. A master takes up to 1.5 s more to collect the reports.
+/// A leader on a LAN answers within this time, also after a failover. A master takes up to 1.5 s
+/// more to collect the reports.
 const LEADER_WAIT: Duration = Duration::from_millis(700);
-/// An outage is reported no sooner, because a majority that has just started needs up to two seconds.
+/// An outage is reported no sooner, because a majority that has just started needs up to two
+/// seconds.
 const ELECTION_WAIT: Duration = Duration::from_millis(2200);
 /// A master waits up to 1.5 s for the report of a silent one.
 const COMPARISON_WAIT: Duration = Duration::from_secs(3);

@@ -1,4 +1,5 @@
-//! The bundle for a bug report. It is made of chosen files and outputs, none of which holds a key, a token or a Secret.
+//! The bundle for a bug report. It is made of chosen files and outputs, none of which holds a key,
+//! a token or a Secret.
 
 use std::fs;
 use std::path::Path;
@@ -47,7 +48,8 @@ pub fn write(path: &Path, findings: &Findings, reports: &[(&str, Value)]) -> Res
     fs::write(path, archive.stdout).with_context(|| format!("writing {}", path.display()))
 }
 
-/// Settings without tokens, and without URLs that have a login or a query. Comments are gone with the parsing.
+/// Settings without tokens, and without URLs that have a login or a query. Comments are gone with
+/// the parsing.
 fn redacted(settings: Value) -> Value {
     let Value::Object(settings) = settings else { return Value::Null };
     let is_secret =

@@ -11,7 +11,8 @@ use super::access::{connect, get_from};
 use super::findings::Findings;
 use crate::outage::{MemberState, Outage};
 
-/// Certificates are renewed when a third of their time is left, so with a tenth the renewal has failed.
+/// Certificates are renewed when a third of their time is left, so with a tenth the renewal has
+/// failed.
 const CERTIFICATE_PERCENT_MIN: i64 = 10;
 /// NTP keeps clocks within milliseconds. Leases and tokens suffer from seconds.
 pub const SKEW_MAX_MS: i64 = 2000;

@@ -1,4 +1,5 @@
-//! `trireme doctor`: checks this machine and its cluster, and says what to do about each problem. It changes no object or setting.
+//! `trireme doctor`: checks this machine and its cluster, and says what to do about each problem.
+//! It changes no object or setting.
 
 mod access;
 mod backups;
@@ -33,7 +34,8 @@ use crate::outage::Outage;
 pub struct Args {
     #[command(flatten)]
     access: KubeconfigArgs,
-    /// Also write an archive (tar.gz) for a bug report: findings, reports, settings and logs, without keys, tokens or Secrets.
+    /// Also write an archive (tar.gz) for a bug report: findings, reports, settings and logs,
+    /// without keys, tokens or Secrets.
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
 }

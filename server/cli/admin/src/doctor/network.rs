@@ -1,6 +1,8 @@
-//! Checks from a pod's network: DNS, the API's Service, another pod, and other nodes with small and full packets.
+//! Checks from a pod's network: DNS, the API's Service, another pod, and other nodes with small and
+//! full packets.
 //!
-//! The machine's own packets take other ways through a firewall, so they prove nothing about pods. These checks block.
+//! The machine's own packets take other ways through a firewall, so they prove nothing about pods.
+//! These checks block.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, TcpListener, TcpStream, UdpSocket};

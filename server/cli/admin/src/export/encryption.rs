@@ -1,7 +1,8 @@
 //! Encryption at rest, as kube-apiserver's provider `aesgcm` does it.
 //!
-//! The export has a key of its own, which is added behind the providers of the user's configuration. So any first provider works,
-//! a KMS too, and kube-apiserver uses that one for what it writes.
+//! The export has a key of its own, which is added behind the providers of the user's
+//! configuration. So any first provider works, a KMS too, and kube-apiserver uses that one for what
+//! it writes.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! `trireme export`: the etcd snapshot and the keys from which a stock control plane goes on, with pods running.
+//! `trireme export`: the etcd snapshot and the keys from which a stock control plane goes on, with
+//! pods running.
 
 mod encryption;
 mod pki;
@@ -39,7 +40,8 @@ pub struct Args {
     /// Program that will read the export.
     #[arg(long = "for", value_enum, value_name = "PROGRAM")]
     _reader: Program,
-    /// A master's --tls-dir, with secrets.key and the CA. Its admin.crt, if present, is used unless --kubeconfig or --context is given.
+    /// A master's --tls-dir, with secrets.key and the CA. Its admin.crt, if present, is used unless
+    /// --kubeconfig or --context is given.
     #[arg(long, value_name = "DIRECTORY", default_value = "/etc/trireme/tls")]
     tls_dir: PathBuf,
     #[command(flatten)]
@@ -47,10 +49,12 @@ pub struct Args {
     /// Export this backup instead of a running cluster.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["kubeconfig", "context", "servers"])]
     backup: Option<PathBuf>,
-    /// First stop and disable the installed master, which must be the last one, so that no write is missed.
+    /// First stop and disable the installed master, which must be the last one, so that no write is
+    /// missed.
     #[arg(long, conflicts_with_all = ["backup", "kubeconfig", "context", "servers", "tls_dir"])]
     stop: bool,
-    /// kube-apiserver's EncryptionConfiguration. Encrypts its resources, and writes a copy with their key to encryption.yaml.
+    /// kube-apiserver's EncryptionConfiguration. Encrypts its resources, and writes a copy with
+    /// their key to encryption.yaml.
     #[arg(long, value_name = "FILE")]
     encryption_provider_config: Option<PathBuf>,
 }
@@ -131,7 +135,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
     })
 }
 
-/// The master's own administrator certificate takes precedence over `KUBECONFIG`, because the exported keys are that master's.
+/// The master's own administrator certificate takes precedence over `KUBECONFIG`, because the
+/// exported keys are that master's.
 fn find_cluster(cluster: &KubeconfigArgs, tls_dir: &Path) -> Result<Options> {
     if !cluster.selects_kubeconfig() && tls_dir.join("admin.crt").exists() {
         let masters = if cluster.servers.is_empty() {

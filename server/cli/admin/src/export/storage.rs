@@ -1,4 +1,5 @@
-//! kube-apiserver's storage: its keys in etcd, protobuf for built-in kinds, and JSON for the others.
+//! kube-apiserver's storage: its keys in etcd, protobuf for built-in kinds, and JSON for the
+//! others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

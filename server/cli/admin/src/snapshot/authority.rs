@@ -1,4 +1,5 @@
-//! The CA of a restore. The backup and the recovery key each have one, and either may be from before a rotation.
+//! The CA of a restore. The backup and the recovery key each have one, and either may be from
+//! before a rotation.
 
 use trireme_backup::recovery::Files;
 use trireme_pki::CertificateAuthority;

@@ -83,7 +83,8 @@ pub(super) async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.context("the operation was interrupted")?
 }
 
-/// Reads and checks a backup: a file, or an object in a store. Its history is kept only with a `scratch_dir`.
+/// Reads and checks a backup: a file, or an object in a store. Its history is kept only with a
+/// `scratch_dir`.
 pub(super) async fn open(
     name: &str,
     s3: &S3Args,
@@ -189,7 +190,8 @@ impl BackupSummary {
     }
 }
 
-/// The resource of a key, `pods` or `deployments.apps`. For keys outside `/registry/`, the part before the second slash.
+/// The resource of a key, `pods` or `deployments.apps`. For keys outside `/registry/`, the part
+/// before the second slash.
 fn resource(key: &[u8]) -> String {
     let text = String::from_utf8_lossy(key);
     let parts: Vec<&str> = text.trim_start_matches('/').splitn(4, '/').collect();

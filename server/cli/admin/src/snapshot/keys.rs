@@ -21,14 +21,16 @@ use super::{authority, passphrase, recovery_key};
 const BACKUP_LOCATION: &str = "/registry/core/secrets/kube-system/trireme-backups";
 /// The ConfigMap in which `trireme install` keeps the address ranges and names of a cluster.
 const SHARED_SETTINGS: &str = "/registry/core/configmaps/kube-system/trireme-installation";
-/// The ConfigMap with the keys of a kubeadm cluster. No master can join while it cannot be decrypted.
+/// The ConfigMap with the keys of a kubeadm cluster. No master can join while it cannot be
+/// decrypted.
 const INHERITED_KEYS: &str = "/registry/core/configmaps/kube-system/trireme-take-over";
 const WITHOUT_KEY: &str =
     "If the key is lost, --without-secrets restores the objects that are not encrypted";
 
 #[derive(Debug, clap::Args)]
 pub(super) struct KeyArgs {
-    /// Output of `trireme snapshot recovery-key`, or the cluster's secrets.key; - is standard input.
+    /// Output of `trireme snapshot recovery-key`, or the cluster's secrets.key; - is standard
+    /// input.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["secrets_key", "passphrase_file"])]
     recovery_key: Option<PathBuf>,
     /// The original cluster's secrets.key. With --passphrase-file: where to write it.
@@ -40,13 +42,16 @@ pub(super) struct KeyArgs {
     /// Leave out the objects that cannot be decrypted, when their key is lost.
     #[arg(long)]
     without_secrets: bool,
-    /// Output directory for the CA and secrets.key, usable as --authority of `trireme certs issue`. Overwrites nothing.
+    /// Output directory for the CA and secrets.key, usable as --authority of `trireme certs issue`.
+    /// Overwrites nothing.
     #[arg(long, value_name = "DIRECTORY", conflicts_with = "dir")]
     keys_dir: Option<PathBuf>,
-    /// Leave out the CA, and rotate secrets.key, so that no certificate or ServiceAccount token of the old cluster is valid.
+    /// Leave out the CA, and rotate secrets.key, so that no certificate or ServiceAccount token of
+    /// the old cluster is valid.
     #[arg(long, requires = "keys_dir")]
     new_ca: bool,
-    /// For `trireme install --drill`: leave out the objects that lead joining masters to the source's backups and address.
+    /// For `trireme install --drill`: leave out the objects that lead joining masters to the
+    /// source's backups and address.
     #[arg(long, requires = "new_ca", hide = true)]
     drill: bool,
 }
@@ -213,7 +218,8 @@ impl KeyArgs {
 }
 
 impl Keys {
-    /// Drops the CA, and rotates the keyring: the first backup must not hold the next CA under a key that may be stolen.
+    /// Drops the CA, and rotates the keyring: the first backup must not hold the next CA under a
+    /// key that may be stolen.
     fn replace(&mut self) -> Result<()> {
         authority::remove(&mut self.files.tls);
         let Some(keyring) = &mut self.keyring else { return Ok(()) };
@@ -224,7 +230,8 @@ impl Keys {
         keyring.retire()
     }
 
-    /// Adds the files of a backup. They count more than those of a recovery key, which may be from before a rotation.
+    /// Adds the files of a backup. They count more than those of a recovery key, which may be from
+    /// before a rotation.
     fn add(&mut self, mut files: ClusterFiles) -> Result<()> {
         let theirs =
             Keyring::parse(&files.tls.remove(SECRETS_KEY).unwrap_or_default(), "the backup")?;
@@ -290,7 +297,8 @@ impl Keys {
     }
 }
 
-/// As much of `installation.json` as the objects tell, for a backup whose files are missing or locked.
+/// As much of `installation.json` as the objects tell, for a backup whose files are missing or
+/// locked.
 fn shared_settings(contents: &Contents) -> Option<String> {
     let (_, record) = contents.versions.iter().find(|(_, record)| record.key == SHARED_SETTINGS)?;
     let Some(Payload::Object { json, .. }) = &record.payload else { return None };

@@ -1,4 +1,5 @@
-//! `trireme snapshot list`: shows the scheduled backups at a target, and the moments that its continuous backups cover.
+//! `trireme snapshot list`: shows the scheduled backups at a target, and the moments that its
+//! continuous backups cover.
 
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -54,7 +55,8 @@ pub(super) async fn run(args: &Args, output: Output) -> Result<()> {
     Ok(())
 }
 
-/// Runs the command again with the variables of this machine's master, unless the user has keys. Flags take defaults from them.
+/// Runs the command again with the variables of this machine's master, unless the user has keys.
+/// Flags take defaults from them.
 fn use_installed_keys() -> Result<()> {
     let mut variables = trireme_install::s3_variables();
     variables.retain(|name, _| name.starts_with("AWS_") && std::env::var_os(name).is_none());

@@ -1,4 +1,5 @@
-//! The local volumes of a restored cluster. A backup has their objects and not their files, so the restore lists them.
+//! The local volumes of a restored cluster. A backup has their objects and not their files, so the
+//! restore lists them.
 
 use api_json::Value;
 use api_kinds::storage::local_path::{SELECTED_NODE, is_provisioned, was_mounted};

@@ -1,7 +1,8 @@
 //! The objects that `--without-secrets` leaves out, and what must not follow them.
 //!
-//! To controllers a missing object is a deleted one: they would delete its dependents, and the volume of a claim. So the restore
-//! orphans the dependents, and reserves each such volume for a new claim of the same name.
+//! To controllers a missing object is a deleted one: they would delete its dependents, and the
+//! volume of a claim. So the restore orphans the dependents, and reserves each such volume for a
+//! new claim of the same name.
 
 use std::collections::BTreeSet;
 
@@ -92,7 +93,8 @@ impl LostObjects {
             .collect()
     }
 
-    /// A reference names a kind, and a key a resource. A custom kind's definition may be lost too, so any resource of its group counts.
+    /// A reference names a kind, and a key a resource. A custom kind's definition may be lost too,
+    /// so any resource of its group counts.
     fn has_owner(&self, namespace: &str, owner: &OwnerReference) -> bool {
         let owner_group = owner.api_version().split_once('/').map_or("", |(group, _)| group);
         let name = owner.name();

@@ -41,7 +41,8 @@ enum Command {
     Fetch(fetch::Args),
     /// Create the data directories of a new cluster from a backup.
     Restore(Box<restore::Args>),
-    /// Print the recovery key, the one secret that a restore needs. Keep it apart from the cluster and its backups.
+    /// Print the recovery key, the one secret that a restore needs. Keep it apart from the cluster
+    /// and its backups.
     RecoveryKey(recovery_key::Args),
 }
 

@@ -1,4 +1,5 @@
-//! The passphrase file of a restore. Another editor may have saved it than the one that the backup was made with.
+//! The passphrase file of a restore. Another editor may have saved it than the one that the backup
+//! was made with.
 
 use std::path::Path;
 
@@ -13,7 +14,8 @@ pub(super) fn unwrap_keys(wrapped: &WrappedKeys, path: &Path) -> Result<Keyring>
     let line = text.lines().next().unwrap_or_default().trim_end();
     ensure!(!line.is_empty(), "{} contains no passphrase", path.display());
 
-    // Every release makes a file's byte order mark a part of the passphrase when it writes a backup.
+    // Every release makes a file's byte order mark a part of the passphrase when it writes a
+    // backup.
     Keyring::unwrap(wrapped, line.trim_start().as_bytes())
         .or_else(|_| Keyring::unwrap(wrapped, format!("\u{feff}{line}").as_bytes()))
 }

@@ -12,7 +12,8 @@ use trireme_pki::upgrade_key::{UpgradeKey, is_signed};
 /// `trireme snapshot recovery-key`
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The directory with secrets.key and the CA: a master's --tls-dir, or the --authority of `trireme certs issue`.
+    /// The directory with secrets.key and the CA: a master's --tls-dir, or the --authority of
+    /// `trireme certs issue`.
     #[arg(long, value_name = "DIRECTORY", default_value = trireme_install::TLS)]
     tls_dir: PathBuf,
 }
@@ -62,7 +63,8 @@ fn collect(tls_dir: &Path) -> Result<ClusterFiles> {
     Ok(ClusterFiles::read(tls_dir).into_recovery_key())
 }
 
-/// Reads what the command printed, a plain `secrets.key`, or a directory that has one. `-` is standard input.
+/// Reads what the command printed, a plain `secrets.key`, or a directory that has one. `-` is
+/// standard input.
 pub(super) fn read(path: &Path) -> Result<(Keyring, ClusterFiles)> {
     let files = if path.is_dir() {
         collect(path)?
@@ -90,7 +92,8 @@ fn read_saved(path: &Path) -> Result<ClusterFiles> {
     parse_saved(&bytes)
 }
 
-/// Undoes what editors, mail and password managers do to a text: another encoding, no-break spaces, and wrapped lines.
+/// Undoes what editors, mail and password managers do to a text: another encoding, no-break spaces,
+/// and wrapped lines.
 fn parse_saved(bytes: &[u8]) -> Result<ClusterFiles> {
     let text = api_schema::yaml::decode(bytes).map_err(anyhow::Error::msg)?;
     if let Some(files) = ClusterFiles::parse(text.as_bytes()) {

@@ -45,10 +45,12 @@ pub(super) struct Args {
     /// Port of the local cluster's front door. [default: 6440]
     #[arg(long, conflicts_with = "data_dir")]
     base_port: Option<u16>,
-    /// Data directory of a master. It must not exist. Repeatable. Restore the same state on all masters.
+    /// Data directory of a master. It must not exist. Repeatable. Restore the same state on all
+    /// masters.
     #[arg(long, requires = "members", env = "TRIREME_DATA_DIR")]
     data_dir: Vec<PathBuf>,
-    /// Member of the new cluster: `<id>=<name>,<peer address>,<api address>`. Repeatable; must match on all masters.
+    /// Member of the new cluster: `<id>=<name>,<peer address>,<api address>`. Repeatable; must
+    /// match on all masters.
     #[arg(long = "member", value_delimiter = ';', env = "TRIREME_MEMBERS")]
     members: Vec<FirstMember>,
     /// ID of the new cluster. Overrides --cluster-id of `trireme server`.
@@ -155,7 +157,8 @@ fn restore(
     Ok(())
 }
 
-/// Whether a kube-apiserver has written into the store: every cluster has this namespace, and Trireme keeps it under another key.
+/// Whether a kube-apiserver has written into the store: every cluster has this namespace, and
+/// Trireme keeps it under another key.
 fn holds_kubernetes(contents: &Contents) -> bool {
     contents.versions.iter().any(|(_, record)| record.key == "/registry/namespaces/default")
 }

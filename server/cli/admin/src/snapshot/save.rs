@@ -15,7 +15,8 @@ use super::file::{self, of_file};
 use crate::cluster::access::ClusterAccess;
 use crate::output::Output;
 
-/// How often a backup that breaks off is taken anew: often enough for the masters of a cluster that restart one by one.
+/// How often a backup that breaks off is taken anew: often enough for the masters of a cluster that
+/// restart one by one.
 const ATTEMPTS: usize = 3;
 const KUBECONFIG_HELP: &str = "Kubeconfig file. [default: the local or installed cluster, else $KUBECONFIG, else ~/.kube/config]";
 
@@ -31,7 +32,8 @@ pub(super) struct Args {
     /// trireme keeps Secrets encrypted. etcd is etcdctl's format, with unencrypted Secrets.
     #[arg(long, value_enum, default_value_t = Format::Trireme)]
     format: Format,
-    /// Include secrets.key, encrypted with the passphrase in this file's first line. Otherwise keep a copy of it for restores.
+    /// Include secrets.key, encrypted with the passphrase in this file's first line. Otherwise keep
+    /// a copy of it for restores.
     #[arg(long, value_name = "FILE")]
     passphrase_file: Option<PathBuf>,
     /// Include the history of objects.

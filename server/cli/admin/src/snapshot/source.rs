@@ -16,7 +16,8 @@ use crate::moment::Moment;
 pub(super) struct Source {
     /// Backup file, or the masters' backup location: a directory or `s3://bucket/prefix`.
     pub(super) file: String,
-    /// Restore an earlier state: 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default: the latest]
+    /// Restore an earlier state: 10m (ago), 14:05, 2026-03-01T14:05:00Z, or a revision. [default:
+    /// the latest]
     #[arg(long, value_name = "MOMENT")]
     at: Option<Moment>,
     /// Accept the nearest earlier state if the backups do not cover the moment.
@@ -30,7 +31,8 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Unless the restore `has_all_masters`, a single backup must give the same state on each machine, whatever lies beside it.
+    /// Unless the restore `has_all_masters`, a single backup must give the same state on each
+    /// machine, whatever lies beside it.
     pub(super) async fn read(
         &self,
         keyring: Option<&Keyring>,
@@ -43,7 +45,8 @@ impl Source {
         if is_location {
             return self.read_location(keyring, scratch_dir).await;
         }
-        // The name of an object looks like a prefix, and the right to read it does not include the right to list.
+        // The name of an object looks like a prefix, and the right to read it does not include the
+        // right to list.
         match file::open(&self.file, &self.s3, Keep::All, Some(scratch_dir.to_owned())).await {
             Ok(backup) => {
                 let mut state = self.of_backup(backup)?;

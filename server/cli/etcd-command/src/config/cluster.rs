@@ -78,7 +78,8 @@ impl InitialCluster {
         })
     }
 
-    /// As in etcd, a member with data needs no `--initial-*` flag. Without a saved URL, peers speak the scheme that it listens with.
+    /// As in etcd, a member with data needs no `--initial-*` flag. Without a saved URL, peers speak
+    /// the scheme that it listens with.
     pub(super) fn load_peer_url(&mut self, data_dir: &Path, listener: &Url) {
         let has_data = ["member", "trireme"].iter().any(|name| data_dir.join(name).exists());
         if has_data && !self.is_advertised {

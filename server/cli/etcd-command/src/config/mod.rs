@@ -1,4 +1,5 @@
-//! etcd's configuration in the store's terms. Defaults are etcd's, except that timeouts adapt and there is no quota.
+//! etcd's configuration in the store's terms. Defaults are etcd's, except that timeouts adapt and
+//! there is no quota.
 
 pub(crate) mod cluster;
 mod jwt;

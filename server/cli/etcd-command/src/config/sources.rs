@@ -1,4 +1,5 @@
-//! The sources of etcd's configuration (flags, variables, a file), and what becomes of each of its flags.
+//! The sources of etcd's configuration (flags, variables, a file), and what becomes of each of its
+//! flags.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -167,7 +168,8 @@ impl Sources {
         let parsed = api_schema::parse::yaml(yaml).map_err(|error| anyhow!("{error}"))?;
         let settings: Option<Map<String, Value>> = serde_json::from_str(&parsed.value.to_string())?;
         let mut settings = fold_case(settings.unwrap_or_default())?;
-        // etcd reads TLS settings only from these sections, so they come last and overrule the top level.
+        // etcd reads TLS settings only from these sections, so they come last and overrule the top
+        // level.
         let security = SECURITY_SECTIONS.map(|name| settings.remove_entry(name));
         for (key, value) in settings.into_iter().chain(security.into_iter().flatten()) {
             match value {

@@ -10,7 +10,8 @@ use tokio::net::{TcpListener, TcpSocket, UnixListener};
 use trireme_envtest::Flags;
 use trireme_etcd_port::Listener;
 
-/// Connections that the kernel accepts ahead: Linux's default limit, which Go uses. All clients reconnect at once after a restart.
+/// Connections that the kernel accepts ahead: Linux's default limit, which Go uses. All clients
+/// reconnect at once after a restart.
 const BACKLOG: u32 = 4096;
 
 /// `http://host:port` or `unix://path`; with TLS, `https` or `unixs`.
@@ -72,7 +73,8 @@ impl Url {
     }
 }
 
-/// As in Go, a name's IPv4 address comes first, and an empty or unspecified host is every address of both families.
+/// As in Go, a name's IPv4 address comes first, and an empty or unspecified host is every address
+/// of both families.
 fn bind_tcp(address: &str) -> io::Result<TcpListener> {
     let any = if address.starts_with(':') { "0.0.0.0" } else { "" };
     let found = format!("{any}{address}").to_socket_addrs()?;

@@ -1,6 +1,8 @@
-//! The data directory: etcd's `member/`, the store `trireme/`, and the record of the conversion from one to the other.
+//! The data directory: etcd's `member/`, the store `trireme/`, and the record of the conversion
+//! from one to the other.
 //!
-//! Data that are replaced are renamed, never deleted. A crash may interrupt any step, and the next start completes it.
+//! Data that are replaced are renamed, never deleted. A crash may interrupt any step, and the next
+//! start completes it.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -19,7 +21,8 @@ use crate::config::Config;
 
 /// The [`Source`] in JSON.
 const RECORD: &str = "trireme-source.json";
-/// The placeholder's `snap` links to this missing path. etcd cannot create its database there, and 0.3.0 finds none.
+/// The placeholder's `snap` links to this missing path. etcd cannot create its database there, and
+/// 0.3.0 finds none.
 const DANGLING: &str = "moved-to-trireme/see-README";
 const README: &str = "Trireme keeps this member's data in ../trireme. Back them up with `etcdctl snapshot save`.\n\
     The broken link `snap` stops etcd from starting here without them. To go back to etcd, restore a snapshot.\n";
@@ -49,7 +52,8 @@ impl DataDir {
             source::has_log(&config) && recorded.is_none() && !config.store_dir().exists();
         if root.join(DATABASE).try_exists()? || has_only_log {
             let (database, fingerprint) = source::open_database(&config)?;
-            // Two restores of one snapshot are equal, so the second is known by its return to `member/`.
+            // Two restores of one snapshot are equal, so the second is known by its return to
+            // `member/`.
             recorded
                 .take_if(|known| known.fingerprint != fingerprint || known.progress.is_set_aside);
             if store.is_some()
@@ -151,7 +155,8 @@ impl DataDir {
         if self.source().is_some_and(|source| !source.progress.is_superseded) {
             self.record(|progress| progress.is_superseded = true)?;
         }
-        // A placeholder without a store means that the store was lost, so a new member gets it only once it runs.
+        // A placeholder without a store means that the store was lost, so a new member gets it only
+        // once it runs.
         if self.may_close_to_etcd(&[]) && (self.source().is_some() || self.store()?.is_some()) {
             self.close_to_etcd();
         }
@@ -165,7 +170,8 @@ impl DataDir {
         })
     }
 
-    /// Sets etcd's data aside, and leaves a `member/` that etcd refuses. The store is safe without that, so a failure is a warning.
+    /// Sets etcd's data aside, and leaves a `member/` that etcd refuses. The store is safe without
+    /// that, so a failure is a warning.
     pub(crate) fn close_to_etcd(&self) {
         if let Err(error) = self.replace_member_dir() {
             let member = self.path("member");
@@ -186,7 +192,8 @@ impl DataDir {
             ensure!(fingerprint == source.fingerprint, "it has changed since this member started");
             let aside = self.unused_path("member.before-trireme");
             create_placeholder(&aside)?;
-            // An exchange leaves no moment without `member/`, in which etcd would start empty. NFS has none.
+            // An exchange leaves no moment without `member/`, in which etcd would start empty. NFS
+            // has none.
             if renameat_with(CWD, &member, CWD, &aside, RenameFlags::EXCHANGE).is_err() {
                 fs::remove_dir_all(&aside)?;
                 fs::rename(&member, &aside)?;
@@ -222,8 +229,8 @@ impl DataDir {
     }
 }
 
-/// 0.3.0 leaves restored files in `member/`, and another restore of that snapshot changes only their times. So does a copy of the
-/// data directory, which must keep its store.
+/// 0.3.0 leaves restored files in `member/`, and another restore of that snapshot changes only
+/// their times. So does a copy of the data directory, which must keep its store.
 fn may_be_restored_again(known: &Source, database: &File, config: &Config) -> bool {
     let modified = |file: io::Result<Metadata>| file.and_then(|file| file.modified()).ok();
     let applied = known.position.applied;

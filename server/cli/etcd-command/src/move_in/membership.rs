@@ -1,7 +1,7 @@
 //! etcd's members at the end of its log: a stored list, and the changes after it.
 //!
-//! The database's list is reliable from etcd 3.6 on. Before, it can keep promoted members as learners and the members from before
-//! a restore, and lack the names of added members.
+//! The database's list is reliable from etcd 3.6 on. Before, it can keep promoted members as
+//! learners and the members from before a restore, and lack the names of added members.
 
 use std::collections::BTreeMap;
 

@@ -66,7 +66,8 @@ pub(crate) struct Position {
     pub(crate) members: Vec<EtcdMember>,
     /// A random number that tells this move from another.
     pub(crate) nonce: u64,
-    /// The digest of the database, if it was restored from a snapshot and etcd has not written since.
+    /// The digest of the database, if it was restored from a snapshot and etcd has not written
+    /// since.
     pub(crate) snapshot: Option<u64>,
 }
 
@@ -196,7 +197,8 @@ impl Source {
             fingerprint == self.fingerprint && wal.last == self.position.last,
             "etcd's data have changed. {REMEDY}"
         );
-        // Restored members each convert their own copy, and their stores must be equal. The first login draws the key.
+        // Restored members each convert their own copy, and their stores must be equal. The first
+        // login draws the key.
         let token_key =
             if self.position.snapshot.is_some() { Vec::new() } else { self.token_key.to_vec() };
         Ok(EtcdData { members: self.position.members.clone(), database, tail: wal.tail, token_key })

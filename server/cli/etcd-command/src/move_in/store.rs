@@ -1,4 +1,5 @@
-//! The creation of a store from etcd's data. The history streams to disk, so only the live keys are in memory.
+//! The creation of a store from etcd's data. The history streams to disk, so only the live keys are
+//! in memory.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -37,7 +38,8 @@ pub(crate) fn create(
     };
     let mut members: Vec<Member> = data.members.iter().cloned().map(voter).collect();
     members.retain(|member| own.members.contains_key(&member.id));
-    // A restore without flags names its one member `default`. Several members must all store the same names.
+    // A restore without flags names its one member `default`. Several members must all store the
+    // same names.
     if let [only] = &mut members[..] {
         only.name.clone_from(&config.cluster.name);
     }

@@ -1,4 +1,5 @@
-//! The transfer of etcd's data between members: the length of a [`Header`], the header, the database, and a SHA-256 of both.
+//! The transfer of etcd's data between members: the length of a [`Header`], the header, the
+//! database, and a SHA-256 of both.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -21,7 +22,8 @@ use crate::config::Config;
 
 /// Small enough to hash on Raft's thread between two heartbeats.
 const CHUNK_BYTES: u64 = 256 << 10;
-/// How long a chunk may take. Before the first, the sender reads a segment of the log from a slow disk.
+/// How long a chunk may take. Before the first, the sender reads a segment of the log from a slow
+/// disk.
 const STALL_LIMIT: Duration = Duration::from_secs(120);
 
 #[derive(Message)]

@@ -1,4 +1,5 @@
-//! etcd's v2 store, as its latest `member/snap/*.snap` file has it. Up to etcd 3.5 it holds the authoritative list of members.
+//! etcd's v2 store, as its latest `member/snap/*.snap` file has it. Up to etcd 3.5 it holds the
+//! authoritative list of members.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -49,7 +50,8 @@ pub(super) struct V2Store {
 }
 
 impl V2Store {
-    /// Reads the latest snapshot up to an index. A crash can leave a later one, which etcd ignores too.
+    /// Reads the latest snapshot up to an index. A crash can leave a later one, which etcd ignores
+    /// too.
     pub(super) fn read(directory: &Path, last_index: u64) -> Result<Self> {
         let mut files = BTreeMap::new();
         for file in fs::read_dir(directory)? {
@@ -65,7 +67,8 @@ impl V2Store {
         Ok(Self { index, ..parse().with_context(|| format!("reading {}", path.display()))? })
     }
 
-    /// Each member's id, and the JSON of its `raftAttributes` (peer URLs and role) or of its `attributes` (name).
+    /// Each member's id, and the JSON of its `raftAttributes` (peer URLs and role) or of its
+    /// `attributes` (name).
     pub(super) fn members(&self, part: &'static str) -> impl Iterator<Item = (u64, &str)> {
         let members = self
             .root

@@ -1,7 +1,9 @@
-//! Verification of the client certificates that Go accepts and webpki refuses, and that openssl makes by default.
+//! Verification of the client certificates that Go accepts and webpki refuses, and that openssl
+//! makes by default.
 //!
-//! `openssl req -x509` writes `CA:TRUE`, and before OpenSSL 3.2 `openssl x509 -req` writes version 1. Such a certificate must be in
-//! the CA file, or be signed by a CA in it that has no name constraints.
+//! `openssl req -x509` writes `CA:TRUE`, and before OpenSSL 3.2 `openssl x509 -req` writes
+//! version 1. Such a certificate must be in the CA file, or be signed by a CA in it that has no
+//! name constraints.
 
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
@@ -14,7 +16,8 @@ pub(super) struct LenientVerifier {
 }
 
 impl LenientVerifier {
-    /// Whether a certificate is of those kinds, and is trusted for a client. Its names are not checked.
+    /// Whether a certificate is of those kinds, and is trusted for a client. Its names are not
+    /// checked.
     pub(super) fn accepts(&self, der: &CertificateDer<'_>, now: UnixTime) -> bool {
         let is_usable = |certificate: &X509Certificate<'_>| {
             (certificate.is_ca() || certificate.version() == X509Version::V1)

@@ -180,8 +180,8 @@ fn is_for_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
     verify_server_name(&parsed, &name).is_ok()
 }
 
-/// Whether a certificate names the address that its holder connects from, or names no host at all. A wildcard matches through
-/// the hosts of the members.
+/// Whether a certificate names the address that its holder connects from, or names no host at all.
+/// A wildcard matches through the hosts of the members.
 pub(crate) async fn is_for_address(
     certificate: &CertificateDer<'_>,
     ip: IpAddr,

@@ -38,9 +38,11 @@ pub enum Action {
 pub enum Cause {
     /// The copy has its own address, CA and ranges to publish.
     Identity,
-    /// The masters bring the default objects up to their version, as an upgraded kube-apiserver does.
+    /// The masters bring the default objects up to their version, as an upgraded kube-apiserver
+    /// does.
     Defaults,
-    /// A status gains a field that the source's version did not report, or a message is worded differently.
+    /// A status gains a field that the source's version did not report, or a message is worded
+    /// differently.
     NewField,
     /// The copy reaches no aggregated API and no metrics.
     NoNetwork,

@@ -1,7 +1,8 @@
 //! A rehearsal: a copy of a cluster in this process, with one master and simulated nodes.
 //!
-//! The copy has its own CA and keys, so no credential of the original works in it, nor one of it in the original. Its API has no
-//! network: webhooks are left out, and aggregated APIs and kubelets are unreachable.
+//! The copy has its own CA and keys, so no credential of the original works in it, nor one of it in
+//! the original. Its API has no network: webhooks are left out, and aggregated APIs and kubelets
+//! are unreachable.
 
 mod changes;
 
@@ -37,10 +38,12 @@ use crate::report::Report;
 use crate::source;
 
 const NAME: &str = "copy";
-/// The flags of the report that the copy's master takes. The others name files, servers and users of the original.
+/// The flags of the report that the copy's master takes. The others name files, servers and users
+/// of the original.
 const CARRIED_FLAGS: [&str; 4] =
     ["--cluster-cidr=", "--controllers=", "--feature-gates=", "--service-cluster-ip-range="];
-/// The copy encrypts every object, because the source's API does not tell which of them the original encrypts.
+/// The copy encrypts every object, because the source's API does not tell which of them the
+/// original encrypts.
 const ENCRYPTION: &str = "\
 apiVersion: apiserver.config.k8s.io/v1
 kind: EncryptionConfiguration
@@ -129,7 +132,8 @@ pub(crate) async fn create(
 }
 
 impl Rehearsal {
-    /// Starts the copy that is in `dir`, and waits until its API is ready. With `port` 0 the API takes a free one.
+    /// Starts the copy that is in `dir`, and waits until its API is ready. With `port` 0 the API
+    /// takes a free one.
     ///
     /// # Errors
     /// When there is no copy, or its master does not start.
@@ -189,7 +193,8 @@ impl Rehearsal {
         &self.kubeconfig
     }
 
-    /// Waits until the controllers are idle and no object has changed for `quiet`, and two minutes longer at most.
+    /// Waits until the controllers are idle and no object has changed for `quiet`, and two minutes
+    /// longer at most.
     ///
     /// # Errors
     /// When the master has stopped.
@@ -216,7 +221,8 @@ impl Rehearsal {
         })
     }
 
-    /// How the objects differ from those with which the copy started, but for Events and the Leases of nodes.
+    /// How the objects differ from those with which the copy started, but for Events and the Leases
+    /// of nodes.
     pub fn changes(&self) -> Vec<Change> {
         changes::between(self.handle.first(), &self.handle.snapshot())
     }
@@ -239,8 +245,8 @@ impl Rehearsal {
     }
 }
 
-/// Holds a port of the loopback for the master. The kernel gives a bound port to nobody who asks for a free one, and lets the
-/// master listen on it, because this socket does not.
+/// Holds a port of the loopback for the master. The kernel gives a bound port to nobody who asks
+/// for a free one, and lets the master listen on it, because this socket does not.
 fn reserve_port(port: u16) -> Result<TcpSocket> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
@@ -250,7 +256,8 @@ fn reserve_port(port: u16) -> Result<TcpSocket> {
     Ok(socket)
 }
 
-/// The master's flags. The environment has no say: on a master's machine it may name the original's backups and collectors.
+/// The master's flags. The environment has no say: on a master's machine it may name the original's
+/// backups and collectors.
 fn master_args(
     dir: &Path,
     api: SocketAddr,

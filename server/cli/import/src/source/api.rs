@@ -1,4 +1,5 @@
-//! Reads all objects of a cluster through its API, page by page, at one revision while the server has it.
+//! Reads all objects of a cluster through its API, page by page, at one revision while the server
+//! has it.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -23,7 +24,8 @@ use crate::report::resource_name;
 
 /// Objects in a page, as kubectl asks for.
 const PAGE: usize = 500;
-/// The pauses before a request that failed is sent again: together longer than an election, and short for a wrong address.
+/// The pauses before a request that failed is sent again: together longer than an election, and
+/// short for a wrong address.
 const PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
 /// How often a request is repeated at the server's `Retry-After`, as in client-go.
@@ -108,7 +110,8 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// The stored resources that the server itself defines, each in a version that can be read here if it has one.
+    /// The stored resources that the server itself defines, each in a version that can be read here
+    /// if it has one.
     async fn built_in_resources(&mut self) -> Result<Vec<Resource>> {
         let groups = self.get("/apis").await?;
         let versions = items(&groups, "groups").iter().flat_map(|group| items(group, "versions"));

@@ -1,4 +1,5 @@
-//! Decrypts values that kube-apiserver encrypted at rest: `k8s:enc:<provider>:v1:<key name>:`, then the provider's bytes.
+//! Decrypts values that kube-apiserver encrypted at rest: `k8s:enc:<provider>:v1:<key name>:`, then
+//! the provider's bytes.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -38,7 +39,8 @@ struct EncryptedObject {
     wrapped_secret: Vec<u8>,
     #[prost(btree_map = "string, bytes", tag = "4")]
     annotations: BTreeMap<String, Vec<u8>>,
-    /// Whether the value's key is derived from the secret and the first 32 bytes of the data. Otherwise it is the secret.
+    /// Whether the value's key is derived from the secret and the first 32 bytes of the data.
+    /// Otherwise it is the secret.
     #[prost(bool, tag = "5")]
     is_seed: bool,
 }
@@ -65,7 +67,8 @@ pub(super) struct Keys {
     /// Each with the prefix of its values.
     local: Vec<(String, Open, Vec<u8>)>,
     plugins: Vec<KmsPlugin>,
-    /// What plugins have decrypted, by ciphertext. kube-apiserver uses one secret until it restarts or the KMS key changes.
+    /// What plugins have decrypted, by ciphertext. kube-apiserver uses one secret until it restarts
+    /// or the KMS key changes.
     unwrapped: RefCell<BTreeMap<Vec<u8>, Vec<u8>>>,
 }
 
@@ -133,7 +136,8 @@ impl Keys {
                 return Ok(self.decrypt_by(plugin, key, value)?.into());
             }
         }
-        // Names may repeat between resources, and CBC has no tag: a wrong key shows only in what comes out.
+        // Names may repeat between resources, and CBC has no tag: a wrong key shows only in what
+        // comes out.
         let opened = self.local.iter().filter_map(|(prefix, open, secret)| {
             open(secret, key, value.strip_prefix(prefix.as_bytes())?)
         });
@@ -211,7 +215,8 @@ fn open_gcm(secret: &[u8], key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     )
 }
 
-/// The nonce, the tag, the text: NaCl's XSalsa20 and Poly1305. The start of the key stream is the tag's key.
+/// The nonce, the tag, the text: NaCl's XSalsa20 and Poly1305. The start of the key stream is the
+/// tag's key.
 fn open_secretbox(secret: &[u8], _: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     let (nonce, sealed) = value.split_first_chunk::<24>()?;
     let (tag, sealed) = sealed.split_at_checked(BLOCK_BYTES)?;

@@ -1,4 +1,5 @@
-//! Reads the objects in a snapshot of a kube-apiserver's etcd. The value says what kind it is of: keys follow no single rule.
+//! Reads the objects in a snapshot of a kube-apiserver's etcd. The value says what kind it is of:
+//! keys follow no single rule.
 
 use std::fs::File;
 use std::path::Path;

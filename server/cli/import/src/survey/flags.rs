@@ -1,4 +1,5 @@
-//! The flags of the old control plane, where it runs as static pods whose mirrors show them (kubeadm, RKE2).
+//! The flags of the old control plane, where it runs as static pods whose mirrors show them
+//! (kubeadm, RKE2).
 
 use std::sync::LazyLock;
 
@@ -10,7 +11,8 @@ use crate::report::Report;
 
 const PROGRAMS: [&str; 3] = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
-/// The beginnings of flags that wire the stock programs to each other, to etcd and to their certificates.
+/// The beginnings of flags that wire the stock programs to each other, to etcd and to their
+/// certificates.
 const WIRING: [&str; 24] = [
     "advertise-address",
     "allocate-node-cidrs",

@@ -18,10 +18,12 @@ use crate::report::Report;
 
 /// The minor version of Kubernetes that Trireme is.
 const MINOR: u32 = 37;
-/// By how many minor versions a kubelet may be older than the API (Kubernetes' version skew policy).
+/// By how many minor versions a kubelet may be older than the API (Kubernetes' version skew
+/// policy).
 const SKEW_MAX: u32 = 3;
 
-/// The volume plugins that the controllers neither attach nor translate to CSI, and the agent does not mount.
+/// The volume plugins that the controllers neither attach nor translate to CSI, and the agent does
+/// not mount.
 const IN_TREE: [&str; 18] = [
     "awsElasticBlockStore",
     "azureDisk",

@@ -1,4 +1,5 @@
-//! The flags that a cluster's addresses call for: the ranges of Services and pods, and who gives out subnets and load balancers.
+//! The flags that a cluster's addresses call for: the ranges of Services and pods, and who gives
+//! out subnets and load balancers.
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;

@@ -1,4 +1,5 @@
-//! The backup location of an installation: S3 keys for the master's unit, and the same location for masters that join.
+//! The backup location of an installation: S3 keys for the master's unit, and the same location for
+//! masters that join.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -23,7 +24,8 @@ use crate::units;
 /// The unit's variables for S3. Only root may read it.
 pub const S3_ENVIRONMENT: &str = "/etc/trireme/s3.env";
 const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
-/// The Secret from which a joining master takes the location, if it or the cluster runs 0.4.0 or earlier.
+/// The Secret from which a joining master takes the location, if it or the cluster runs 0.4.0 or
+/// earlier.
 const SECRET: &str = "trireme-backups";
 /// The variables that are passed on, each with the setting that replaces it.
 const VARIABLES: [(&str, &str); 7] = [
@@ -66,7 +68,8 @@ pub fn stored_variables() -> Variables {
         .collect()
 }
 
-/// Gives the unit this shell's keys, if the command names a bucket. Returns whether the master must restart.
+/// Gives the unit this shell's keys, if the command names a bucket. Returns whether the master must
+/// restart.
 pub fn pass_keys(steps: &Steps, args: &Args) -> Result<bool> {
     let settings = args
         .server_settings
@@ -99,7 +102,8 @@ pub fn shell_variables(settings: &Settings) -> Variables {
     variables
 }
 
-/// Adds variables to the unit's, and removes those that would override a changed setting. Returns whether the master must restart.
+/// Adds variables to the unit's, and removes those that would override a changed setting. Returns
+/// whether the master must restart.
 pub fn update_variables(steps: &Steps, changed: &Settings, given: &Variables) -> Result<bool> {
     let mut variables = Variables::new();
     if names_bucket(changed) || VARIABLES.iter().any(|(_, key)| changed.contains_key(*key)) {

@@ -1,7 +1,9 @@
-//! `trireme install --restore`: puts a lost cluster's keys, settings and data in place, for an ordinary installation to start.
+//! `trireme install --restore`: puts a lost cluster's keys, settings and data in place, for an
+//! ordinary installation to start.
 //!
-//! `trireme snapshot restore` first makes all of that in a temporary directory, so a wrong key or a bad backup changes nothing.
-//! The restored cluster has a new id, by which it refuses old masters that return.
+//! `trireme snapshot restore` first makes all of that in a temporary directory, so a wrong key or a
+//! bad backup changes nothing. The restored cluster has a new id, by which it refuses old masters
+//! that return.
 
 use std::fs::{self, Permissions};
 use std::net::SocketAddr;
@@ -31,7 +33,8 @@ use crate::{master, preflight, units};
 
 /// The beginning of the names of temporary directories.
 const STAGING_PREFIX: &str = ".trireme-restore-";
-/// Files that an installation writes itself, or that root acts on. They are never taken from a backup.
+/// Files that an installation writes itself, or that root acts on. They are never taken from a
+/// backup.
 const OWN_FILES: [&str; 4] = ["installation.json", "kubeconfig", "node.yaml", "server.yaml"];
 
 /// A restored cluster in a temporary directory.
@@ -43,7 +46,8 @@ pub struct StagedCluster {
     pub changes_cluster: bool,
 }
 
-/// Reads the backup, and adds its settings to the flags. `None` when there is nothing to put in place.
+/// Reads the backup, and adds its settings to the flags. `None` when there is nothing to put in
+/// place.
 pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
     let unfinished = UnfinishedRestore::read();
     if args.restore.source.is_none() && unfinished.is_none() {
@@ -148,7 +152,8 @@ fn remove_unset(args: &mut Args) {
     }
 }
 
-/// A private directory beside the data directory. Those of killed restores are removed, because they hold keys.
+/// A private directory beside the data directory. Those of killed restores are removed, because
+/// they hold keys.
 fn staging_directory(data_dir: &Path) -> Result<TempDir> {
     let parent = data_dir
         .ancestors()
@@ -232,7 +237,8 @@ impl StagedCluster {
         Ok(())
     }
 
-    /// Whether the restored cluster can run with the `secrets.key` that this machine has, if it has one.
+    /// Whether the restored cluster can run with the `secrets.key` that this machine has, if it has
+    /// one.
     fn fits_present_keys(&self) -> Result<bool> {
         let present = Path::new(TLS).join("secrets.key");
         if !present.exists() || crate::kms::has_locked_keys(&self.path("keys")) {
@@ -322,7 +328,8 @@ impl StagedCluster {
             } else if name == "upgrade.pub" {
                 write_missing(steps, &path, text, 0o644)?;
             } else if is_named && !OWN_FILES.contains(&name.as_str()) && !name.ends_with(".env") {
-                // A file of that name is the earlier cluster's. After a theft it may have new passwords instead.
+                // A file of that name is the earlier cluster's. After a theft it may have new
+                // passwords instead.
                 if self.changes_cluster && !self.flags.new_ca {
                     trireme_pki::keep_copy(Path::new(&path), text)?;
                     steps.write(Path::new(&path), text.as_bytes(), 0o640)?;

@@ -17,10 +17,12 @@ use crate::settings_file;
 
 /// The node's settings that describe its machine.
 const OF_NODE_MACHINE: [&str; 3] = ["node-external-ip", "node-labels", "root-dir"];
-/// Settings of the lost machine that its replacement takes too: writes, etcd's clients, log collectors and a downgrade depend on them.
+/// Settings of the lost machine that its replacement takes too: writes, etcd's clients, log
+/// collectors and a downgrade depend on them.
 const OF_ONLY_MASTER: [&str; 7] =
     ["advertise-etcd", "disk-reserve", "etcd-listen", "level", "log", "log-json", "shared-machine"];
-/// Settings by which a cluster claims addresses and load balancers. A drill would take them from its source.
+/// Settings by which a cluster claims addresses and load balancers. A drill would take them from
+/// its source.
 const CLAIMED_ADDRESSES: [&str; 3] = ["cloud-provider", "load-balancer-pool", "virtual-address"];
 const PASSPHRASE: &str = "backup-passphrase-file";
 
@@ -49,7 +51,8 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
             setting(args, "backup-to").unwrap_or(BACKUPS),
             of_source.chain(args.restore.source.clone()),
         )?;
-        // They outlast the drill, and a later restore from this machine's directory would take them for the source's successor.
+        // They outlast the drill, and a later restore from this machine's directory would take them
+        // for the source's successor.
         add(
             &mut args.server_settings,
             [("backup-to".to_owned(), vec![format!("{BACKUPS}/drill")])].into(),
@@ -116,7 +119,8 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
     Ok(())
 }
 
-/// Passes if a drill's backups go neither to a location of its source, nor below or beside a backup that it reads.
+/// Passes if a drill's backups go neither to a location of its source, nor below or beside a backup
+/// that it reads.
 fn check_drill_location(own: &str, of_source: impl IntoIterator<Item = String>) -> Result<()> {
     for source in of_source {
         ensure!(

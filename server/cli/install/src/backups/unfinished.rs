@@ -1,4 +1,5 @@
-//! The record of a restore that has begun to change the machine. Only a command that asks for the same may continue it.
+//! The record of a restore that has begun to change the machine. Only a command that asks for the
+//! same may continue it.
 
 use std::path::Path;
 
@@ -34,7 +35,8 @@ impl UnfinishedRestore {
         steps.write(Path::new(UNFINISHED), &api_json::to_vec(self)?, 0o600).map(drop)
     }
 
-    /// Whether a command may keep the objects that this restore has put in place. Fails if it may not even keep the keys.
+    /// Whether a command may keep the objects that this restore has put in place. Fails if it may
+    /// not even keep the keys.
     pub(super) fn is_continued_by(&self, given: &RestoreArgs) -> Result<bool> {
         if given.source.is_none() {
             return Ok(true);
@@ -54,7 +56,8 @@ pub fn is_unfinished() -> bool {
     Path::new(UNFINISHED).exists()
 }
 
-/// In a restore, turns the failure of a step into a warning. The restored webhooks, policies and quotas can refuse any write.
+/// In a restore, turns the failure of a step into a warning. The restored webhooks, policies and
+/// quotas can refuse any write.
 pub fn tolerate(outcome: Result<()>) -> Result<()> {
     match outcome {
         Err(error) if is_unfinished() => {

@@ -10,10 +10,12 @@ use trireme_process::say;
 use crate::master;
 use crate::steps::wait_until;
 
-/// Longer than the master's probe of a location that does not answer. The first backup of a large cluster may take longer still.
+/// Longer than the master's probe of a location that does not answer. The first backup of a large
+/// cluster may take longer still.
 const LIMIT: Duration = Duration::from_secs(40);
 
-/// Asks the master at this address. A failure is only a warning: the cluster serves, and the master keeps trying.
+/// Asks the master at this address. A failure is only a warning: the cluster serves, and the master
+/// keeps trying.
 pub async fn print(address: &str) {
     if let Err(error) = wait_until(LIMIT, async || print_if_known(address).await).await {
         say!(

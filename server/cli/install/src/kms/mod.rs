@@ -1,4 +1,5 @@
-//! The KMS plugins of an installed master: its access to them, and the check with which an installation ends.
+//! The KMS plugins of an installed master: its access to them, and the check with which an
+//! installation ends.
 
 pub mod relay;
 
@@ -18,7 +19,8 @@ use trireme_process::say;
 use crate::layout::{SERVER_SETTINGS, TLS};
 use crate::steps::{Steps, wait_until};
 
-/// How long an installation waits for the plugin: a static pod starts only with the node, and has to pull its image.
+/// How long an installation waits for the plugin: a static pod starts only with the node, and has
+/// to pull its image.
 const PLUGIN_LIMIT: Duration = Duration::from_secs(30);
 
 /// The master's EncryptionConfiguration. The master itself reports one that cannot be read.
@@ -34,7 +36,8 @@ pub fn grant_access(steps: &Steps) -> Result<()> {
     config.plugins.iter().try_for_each(|plugin| relay::start(steps, plugin, &path))
 }
 
-/// Prints the result of the master's own check of its plugin. A failure is a warning, because the master serves and keeps trying.
+/// Prints the result of the master's own check of its plugin. A failure is a warning, because the
+/// master serves and keeps trying.
 pub async fn print_check(steps: &Steps, access: api_kube::Options) -> Result<()> {
     let Some((_, config)) = config() else { return Ok(()) };
     let client = Client::new(access)?;
@@ -57,7 +60,8 @@ pub async fn print_check(steps: &Steps, access: api_kube::Options) -> Result<()>
     Ok(())
 }
 
-/// Whether this machine belongs to the cluster whose keys are in `restored`, and its KMS does not decrypt its `secrets.key`.
+/// Whether this machine belongs to the cluster whose keys are in `restored`, and its KMS does not
+/// decrypt its `secrets.key`.
 pub fn has_locked_keys(restored: &Path) -> bool {
     let [present_ca, restored_ca] =
         [Path::new(TLS), restored].map(|directory| fs::read(directory.join("ca.crt")).ok());

@@ -1,7 +1,8 @@
 //! Socket relays that give the master lasting access to its KMS plugins.
 //!
-//! The usual plugins run as root, and create their socket at each start with a mode that excludes the master's user. So systemd
-//! listens on a socket of that user, and `systemd-socket-proxyd` forwards each connection as root.
+//! The usual plugins run as root, and create their socket at each start with a mode that excludes
+//! the master's user. So systemd listens on a socket of that user, and `systemd-socket-proxyd`
+//! forwards each connection as root.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

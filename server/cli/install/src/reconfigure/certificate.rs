@@ -1,4 +1,5 @@
-//! Further names in a master's API certificate. Its key stays, so one file changes, which the master reloads.
+//! Further names in a master's API certificate. Its key stays, so one file changes, which the
+//! master reloads.
 
 use std::net::IpAddr;
 use std::path::Path;

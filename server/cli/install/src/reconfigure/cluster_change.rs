@@ -1,6 +1,7 @@
 //! A stopped master's change to a cluster with other keys, by a join or a restore.
 //!
-//! Its keys, settings and data are set aside, and the installation goes on as on a new machine. Volumes and backups stay in place.
+//! Its keys, settings and data are set aside, and the installation goes on as on a new machine.
+//! Volumes and backups stay in place.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -24,14 +25,16 @@ use crate::units;
 /// The beginning of the names, within [`ETC`], of the directories with earlier keys and settings.
 const SET_ASIDE: &str = "set-aside-";
 
-/// Whether an installation may change its cluster. A replaced kubelet's settings and certificates cannot be made again.
+/// Whether an installation may change its cluster. A replaced kubelet's settings and certificates
+/// cannot be made again.
 pub fn is_possible(installation: &Installation) -> bool {
     installation.is_master
         && installation.is_established()
         && installation.kubelet_kubeconfig.is_none()
 }
 
-/// Whether the command joins a master to a cluster with another CA. Then, or to repeat a change, it completes the flags.
+/// Whether the command joins a master to a cluster with another CA. Then, or to repeat a change, it
+/// completes the flags.
 pub async fn prepare_join(args: &mut Args) -> Result<bool> {
     let Ok(Some(earlier)) = Installation::read() else { return Ok(false) };
     let is_change = is_possible(&earlier) && has_other_ca(args).await;
@@ -61,7 +64,8 @@ async fn has_other_ca(args: &Args) -> bool {
     }
 }
 
-/// Adds the flags that describe the machine. Without them it would not find its volumes and containers.
+/// Adds the flags that describe the machine. Without them it would not find its volumes and
+/// containers.
 pub fn keep_machine_choices(earlier: &Installation, args: &mut Args) {
     let add = |given: &mut Vec<(String, String)>, kept: Settings| {
         for (key, values) in kept {

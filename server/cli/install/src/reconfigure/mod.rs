@@ -1,7 +1,8 @@
 //! Reconfiguration: `trireme install` with other flags on an installed machine.
 //!
-//! Everything is checked first. Each settings file keeps a copy until its unit serves with the new content, and the record is saved
-//! last. So a run that follows an interrupted one knows what to edit and to restart, and a setting that fails can be reverted.
+//! Everything is checked first. Each settings file keeps a copy until its unit serves with the new
+//! content, and the record is saved last. So a run that follows an interrupted one knows what to
+//! edit and to restart, and a setting that fails can be reverted.
 
 mod certificate;
 pub mod cluster_change;
@@ -23,7 +24,8 @@ use crate::layout::{Installation, NODE_SETTINGS, PEER_PORT, RECORD, SERVER_SETTI
 use crate::steps::Steps;
 use crate::{cluster_settings, master, preflight, settings, settings_file, units};
 
-/// With another value the master or the node would start without its data, or beside its running containers.
+/// With another value the master or the node would start without its data, or beside its running
+/// containers.
 const PERMANENT: [&str; 7] = [
     "cgroup-driver",
     "cgroup-root",
@@ -34,7 +36,8 @@ const PERMANENT: [&str; 7] = [
     "root-dir",
 ];
 
-/// An address that was given up stays silent. A distant machine answers within this, even if two packets are lost.
+/// An address that was given up stays silent. A distant machine answers within this, even if two
+/// packets are lost.
 const CONNECT_LIMIT: Duration = Duration::from_secs(4);
 
 /// Each unit, and its settings.
@@ -44,7 +47,8 @@ const FILES: [(&str, &str); 2] = [(units::MASTER, SERVER_SETTINGS), (units::NODE
 pub struct Change<'a> {
     steps: &'a Steps,
     units: Vec<&'static str>,
-    /// A new address or cluster is not reverted: the old one is gone, and the master may only be waiting for the others.
+    /// A new address or cluster is not reverted: the old one is gone, and the master may only be
+    /// waiting for the others.
     can_revert: bool,
 }
 
@@ -188,7 +192,8 @@ fn with_flags(args: &Args, earlier: &Installation) -> Result<Installation> {
     Ok(next)
 }
 
-/// A copy of a running machine's disk has its certificates, and with a new address would take over its pods and its vote.
+/// A copy of a running machine's disk has its certificates, and with a new address would take over
+/// its pods and its vote.
 fn refuse_clone(earlier: &Installation) -> Result<()> {
     let port = if earlier.is_master { PEER_PORT } else { preflight::KUBELET_PORT };
     let old = SocketAddr::new(earlier.address, port);

@@ -1,6 +1,8 @@
-//! The join command on an installed machine: a master that is no member becomes one again, and a node moves to the token's cluster.
+//! The join command on an installed machine: a master that is no member becomes one again, and a
+//! node moves to the token's cluster.
 //!
-//! Nothing is deleted. Volumes stay where they are, and a master's old data is set aside once the cluster has accepted it.
+//! Nothing is deleted. Volumes stay where they are, and a master's old data is set aside once the
+//! cluster has accepted it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -131,7 +133,8 @@ async fn is_member(token: &Token, earlier: &Installation, next: &Installation) -
         Err(error) => Err(error),
     };
     let status = match status {
-        // A script repeats the command by which this master joined, and that master or that CA is gone.
+        // A script repeats the command by which this master joined, and that master or that CA is
+        // gone.
         Err(_) if next.join == earlier.join && identity.is_some() => return Ok(true),
         status => status?,
     };

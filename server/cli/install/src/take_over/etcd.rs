@@ -55,7 +55,8 @@ impl Etcd {
         Ok(answer.context("reading from etcd")?.into_inner().kvs.pop())
     }
 
-    /// Writes or deletes a key, unless it has changed since `revision`, which is 0 for a missing one. Returns whether it did.
+    /// Writes or deletes a key, unless it has changed since `revision`, which is 0 for a missing
+    /// one. Returns whether it did.
     pub async fn swap(
         &self,
         key: &'static str,

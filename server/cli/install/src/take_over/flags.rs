@@ -75,13 +75,15 @@ fn has(list: &str, flag: &str) -> bool {
         .any(|name| name == flag || (name.ends_with('-') && flag.starts_with(name)))
 }
 
-/// Whether an EncryptionConfiguration asks for more than every master does. The import reports one that cannot be read.
+/// Whether an EncryptionConfiguration asks for more than every master does. The import reports one
+/// that cannot be read.
 fn needs_encryption(pod: &StaticPod, path: &str) -> bool {
     pod.on_machine(path)
         .is_ok_and(|path| EncryptionConfig::read(&path).is_ok_and(|config| !config.is_default()))
 }
 
-/// The settings of a master that behaves as these three did. `ignored` are flags that the user does without.
+/// The settings of a master that behaves as these three did. `ignored` are flags that the user does
+/// without.
 pub fn translate(
     [api_server, controller_manager, scheduler]: [&StaticPod; 3],
     ignored: &[String],
@@ -133,7 +135,8 @@ pub fn translate(
             result.settings.entry("controllers".to_owned()).or_insert_with(|| vec!["*".to_owned()]);
         controllers.push("-node-ipam-controller".to_owned());
     }
-    // Load balancers keep the addresses that others gave them, and stock kubelets get no field that they do not know.
+    // Load balancers keep the addresses that others gave them, and stock kubelets get no field that
+    // they do not know.
     result.set("cloud-provider", "external".to_owned());
     result.set("feature-defaults", "kube-apiserver".to_owned());
     result

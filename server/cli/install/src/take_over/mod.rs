@@ -1,14 +1,20 @@
-//! `trireme install --take-over`: a master takes the place of kubeadm's control plane, and the nodes go on.
+//! `trireme install --take-over`: a master takes the place of kubeadm's control plane, and the
+//! nodes go on.
 //!
-//! The move is first tried with a copy, while the old control plane serves. Then kube-apiserver stops, etcd's last state becomes
-//! the master's, and the master starts. etcd's objects and kubeadm's files are never changed. Where the control plane has several
-//! machines, this is the part of the coordinator of a [`transaction`], and the others join its master.
+//! The move is first tried with a copy, while the old control plane serves. Then kube-apiserver
+//! stops, etcd's last state becomes the master's, and the master starts. etcd's objects and
+//! kubeadm's files are never changed. Where the control plane has several machines, this is the
+//! part of the coordinator of a [`transaction`], and the others join its master.
 //!
 //! Invariants:
-//! - the snapshot is taken after every kube-apiserver has ended, so it has every acknowledged write;
-//! - until the master has answered a request, a failure brings the old control plane back; afterwards nothing does;
-//! - the data of a master that was started are never deleted: it may have answered another client first;
-//! - [`SERVER_SETTINGS`] exists only while the old control plane is stopped and the data are complete.
+//! - the snapshot is taken after every kube-apiserver has ended, so it has every acknowledged
+//!   write;
+//! - until the master has answered a request, a failure brings the old control plane back;
+//!   afterwards nothing does;
+//! - the data of a master that was started are never deleted: it may have answered another client
+//!   first;
+//! - [`SERVER_SETTINGS`] exists only while the old control plane is stopped and the data are
+//!   complete.
 
 mod etcd;
 mod flags;
@@ -47,10 +53,12 @@ const UNFINISHED: &str = "/etc/trireme/take-over.json";
 const KUBERNETES: &str = "/etc/kubernetes";
 /// The settings of the trial.
 const TRIAL_SETTINGS: &str = "/etc/trireme/trial.yaml";
-/// With the time appended, the directory for the data and keys of an undone take-over. `uninstall` leaves it.
+/// With the time appended, the directory for the data and keys of an undone take-over. `uninstall`
+/// leaves it.
 const UNDONE: &str = "/var/lib/trireme-undone";
 
-/// Whether a take-over was cut short. An ordinary installation must not go on from there: its cluster would be empty.
+/// Whether a take-over was cut short. An ordinary installation must not go on from there: its
+/// cluster would be empty.
 pub fn is_unfinished() -> bool {
     Path::new(UNFINISHED).exists() || Path::new(participant::UNFINISHED).exists()
 }
@@ -173,7 +181,8 @@ async fn gather(steps: &Steps, args: &Args, plan: &mut Plan) -> Result<()> {
     Ok(())
 }
 
-/// Ends at Ctrl-C, at SIGTERM, and when the terminal is lost. None of them ends the process afterwards.
+/// Ends at Ctrl-C, at SIGTERM, and when the terminal is lost. None of them ends the process
+/// afterwards.
 fn interruption() -> Result<impl Future<Output = ()>> {
     let (mut first, mut second) =
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
@@ -276,7 +285,8 @@ fn prepare(steps: &Steps, plan: &Plan) -> Result<()> {
     ])
 }
 
-/// Makes a data directory of etcd's present state, within `work`. `saved` runs as soon as etcd is no longer needed.
+/// Makes a data directory of etcd's present state, within `work`. `saved` runs as soon as etcd is
+/// no longer needed.
 async fn copy_store(
     args: &Args,
     plan: &Plan,
@@ -318,11 +328,13 @@ async fn copy_store(
     Ok(data)
 }
 
-/// Returns at the master's first answer, whatever it is: from then on it may have acknowledged a write.
+/// Returns at the master's first answer, whatever it is: from then on it may have acknowledged a
+/// write.
 async fn start(args: &Args, installation: &Installation, port: Option<TcpListener>) -> Result<()> {
     let client = api_kube::Client::new(master::access(vec![installation.api().to_string()])?)?;
     units::enable(&Steps::new(false), units::MASTER, "")?;
-    // As late as possible: the connections that wait are reset, and client-go comes again after a second.
+    // As late as possible: the connections that wait are reset, and client-go comes again after a
+    // second.
     drop(port);
     let answers = wait_until(args.timeout, async || match client.get("/version").await {
         Err(error) if error.code() == 0 => Err(error.into()),
@@ -417,7 +429,8 @@ fn undo(steps: &Steps, earlier_binary: Option<Vec<u8>>) -> Result<()> {
     earlier_binary.map_or(Ok(()), |binary| steps.write(Path::new(BINARY), &binary, 0o755).map(drop))
 }
 
-/// Moves a data directory into `target`, which only its owner can enter, beside a copy of the keys that decrypt its Secrets.
+/// Moves a data directory into `target`, which only its owner can enter, beside a copy of the keys
+/// that decrypt its Secrets.
 fn set_aside(data_dir: &Path, tls_dir: &str, target: &str) -> Result<()> {
     let data = format!("{target}/data");
     output(&["mkdir", "--mode=700", target])?;

@@ -1,5 +1,5 @@
-//! A control-plane machine that is not the coordinator: it stops its kube-apiserver, and then joins the coordinator's master, or
-//! starts its control plane again.
+//! A control-plane machine that is not the coordinator: it stops its kube-apiserver, and then joins
+//! the coordinator's master, or starts its control plane again.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -22,7 +22,8 @@ use crate::{inheritance, master, upgrade};
 
 /// Exists from the first change to the last, and holds the [`Participant`].
 pub const UNFINISHED: &str = "/etc/trireme/take-over-participant.json";
-/// For each question about the outcome: the coordinator may hold connections, and etcd may have lost its quorum.
+/// For each question about the outcome: the coordinator may hold connections, and etcd may have
+/// lost its quorum.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 #[derive(Serialize, Deserialize)]

@@ -46,8 +46,9 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Parks all but etcd, and ends kube-apiserver. Returns a listener on its port, at which connections wait: client-go backs
-    /// off for up to a minute after connections that are refused, and not at all after those that hang or are reset.
+    /// Parks all but etcd, and ends kube-apiserver. Returns a listener on its port, at which
+    /// connections wait: client-go backs off for up to a minute after connections that are refused,
+    /// and not at all after those that hang or are reset.
     pub async fn stop_api_server(
         &self,
         steps: &Steps,
@@ -61,7 +62,8 @@ impl Plan {
             } else {
                 Ipv6Addr::UNSPECIFIED.into()
             };
-            // It closes its port when the kubelet tells it to stop, and would then wait for its watches until it is killed.
+            // It closes its port when the kubelet tells it to stop, and would then wait for its
+            // watches until it is killed.
             wait_until(limit, async || {
                 port = Some(
                     TcpListener::bind((any, API_PORT))

@@ -1,11 +1,14 @@
-//! The two-phase commit by which the control-plane machines move in together. Its state is one key of the old etcd.
+//! The two-phase commit by which the control-plane machines move in together. Its state is one key
+//! of the old etcd.
 //!
 //! The machine on which the command runs first is the coordinator, and the others are participants.
 //!
 //! Invariants:
-//! - the coordinator commits only when every participant's kube-apiserver has ended, and its manifest is parked;
+//! - the coordinator commits only when every participant's kube-apiserver has ended, and its
+//!   manifest is parked;
 //! - a participant puts its manifests back only after it has seen that the transaction is gone;
-//! - before the commit any machine may delete the transaction; afterwards only the coordinator does, when its master has stopped.
+//! - before the commit any machine may delete the transaction; afterwards only the coordinator
+//!   does, when its master has stopped.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -88,7 +91,8 @@ pub async fn enter(plan: &Plan) -> Result<Transaction> {
     entered.context(ABORTED)
 }
 
-/// A coordinator replaces its own earlier transaction: it has passed the checks, so it has no master.
+/// A coordinator replaces its own earlier transaction: it has passed the checks, so it has no
+/// master.
 fn entered(state: Option<Transaction>, machine: Machine, id: &str) -> Result<Transaction> {
     let Some(mut found) = state.filter(|found| found.coordinator.address != machine.address) else {
         let (id, phase) = (id.to_owned(), Phase::Gathering);

@@ -1,7 +1,8 @@
-//! One machine's upgrade, by root: it checks the order, installs the binary, and goes back unless the command confirms.
+//! One machine's upgrade, by root: it checks the order, installs the binary, and goes back unless
+//! the command confirms.
 //!
-//! This process is the old build, and outlives the restart of master and node. So the way back needs neither the new build nor
-//! the network.
+//! This process is the old build, and outlives the restart of master and node. So the way back
+//! needs neither the new build nor the network.
 
 use std::fs::{self, OpenOptions};
 use std::io::Read;
@@ -110,7 +111,8 @@ fn in_lib(name: &str) -> String {
     format!("{LIB}/{name}")
 }
 
-/// Checks the binary and puts it in place. The bytes that are checked are the bytes that are written.
+/// Checks the binary and puts it in place. The bytes that are checked are the bytes that are
+/// written.
 fn stage(steps: &Steps, order: &Order) -> Result<()> {
     let binary = take(trireme_upgrade::BINARY, BINARY_BYTES_MAX)?;
     ensure!(
@@ -142,7 +144,8 @@ fn stage(steps: &Steps, order: &Order) -> Result<()> {
     checked
 }
 
-/// The installed binary writes its own units, restarts those that run another one, and waits until they serve.
+/// The installed binary writes its own units, restarts those that run another one, and waits until
+/// they serve.
 fn restart(order: &Order) -> Result<()> {
     // The limit is for a build that hangs: it waits for two units, and for each of them twice.
     let (limit_s, flag) =
@@ -180,7 +183,8 @@ async fn switch(
 
 /// Returns what the machine runs afterwards, in words.
 async fn go_back(steps: &Steps, installation: &Installation, order: &Order) -> String {
-    // With the last master the cluster's level rises, and this build cannot read what is written from then on.
+    // With the last master the cluster's level rises, and this build cannot read what is written
+    // from then on.
     if let Some(level) = cluster_level(installation).await.filter(|level| *level > FEATURE_LEVEL) {
         return format!(
             "It keeps the new binary: the cluster has risen to feature level {level}, which the previous one does not have."

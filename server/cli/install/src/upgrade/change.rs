@@ -1,4 +1,5 @@
-//! An order that changes a master's settings or keys, and how root writes it to the machine's files.
+//! An order that changes a master's settings or keys, and how root writes it to the machine's
+//! files.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -23,7 +24,8 @@ const EARLIER_FILES: &str = "/var/lib/trireme-upgrade/before-change.json";
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MasterChange {
-    /// The master goes back unless the command confirms. The id is random, and the same for all masters.
+    /// The master goes back unless the command confirms. The id is random, and the same for all
+    /// masters.
     Settings { id: String, bundle: SettingsBundle },
     /// Takes back confirmed settings, because another master does not serve with them.
     Revert { id: String },

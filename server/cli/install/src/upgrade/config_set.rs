@@ -1,4 +1,5 @@
-//! `trireme config set`: changes settings of the cluster on all masters, one at a time, and takes them back if one does not serve.
+//! `trireme config set`: changes settings of the cluster on all masters, one at a time, and takes
+//! them back if one does not serve.
 
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::LocalBoxFuture;
@@ -23,7 +24,8 @@ const KEY_FILE: &str = "service-account-key-file";
 /// `trireme config set`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A flag of `trireme server` whose scope is the cluster. A file that it names is copied to all masters.
+    /// A flag of `trireme server` whose scope is the cluster. A file that it names is copied to all
+    /// masters.
     #[arg(value_name = "KEY=VALUE", value_parser = crate::args::setting, required_unless_present = "unset")]
     settings: Vec<(String, String)>,
     /// Reset a setting to its default.
@@ -132,8 +134,8 @@ async fn plan(masters: &Masters, bundle: &SettingsBundle) -> Result<Vec<CheckedM
         check_nothing_is_lost(&running.unwrap_or_default(), bundle)
             .context("only `trireme install --server-setting` on each master makes this change")?;
     }
-    // No other master may be down while one with an open order rolls back. This machine is last, because a file that was edited in
-    // place has no earlier content to go back to.
+    // No other master may be down while one with an open order rolls back. This machine is last,
+    // because a file that was edited in place has no earlier content to go back to.
     planned.sort_by_key(|it| (!it.has_open_order, it.member.name == masters.own_name));
     Ok(planned)
 }

@@ -1,7 +1,9 @@
-//! `trireme keys rotate` and `retire`: the steps of a rotation of `secrets.key`, on all installed masters.
+//! `trireme keys rotate` and `retire`: the steps of a rotation of `secrets.key`, on all installed
+//! masters.
 //!
-//! The keyring goes to each master in a signed order, over TLS. This machine takes each step first, so its file is all the state
-//! that a repeated command needs. No step begins before all masters run with the result of the one before.
+//! The keyring goes to each master in a signed order, over TLS. This machine takes each step first,
+//! so its file is all the state that a repeated command needs. No step begins before all masters
+//! run with the result of the one before.
 
 use std::path::Path;
 
@@ -28,7 +30,8 @@ pub fn rotate(args: &RolloutArgs) -> LocalBoxFuture<'_, Result<Client>> {
         let (masters, mut keyring) = begin(args).await.context("nothing was changed")?;
         say!("From here on, backups need a new recovery key, even if this command is interrupted.");
         distribute(&masters, &keyring, UNFINISHED).await?;
-        // The key of an interrupted rotation may have been stolen since, so every run ends with a key of its own.
+        // The key of an interrupted rotation may have been stolen since, so every run ends with a
+        // key of its own.
         if has_staged_key(&keyring)? {
             keyring.promote()?;
         }

@@ -1,4 +1,5 @@
-//! The start of a command that changes all masters: its authority, and the check that each of them can follow.
+//! The start of a command that changes all masters: its authority, and the check that each of them
+//! can follow.
 
 use std::fs::File;
 use std::path::PathBuf;

@@ -1,6 +1,8 @@
-//! `trireme upgrade`: a rolling upgrade of all machines of an installation. `trireme_upgrade` has the protocol.
+//! `trireme upgrade`: a rolling upgrade of all machines of an installation. `trireme_upgrade` has
+//! the protocol.
 //!
-//! `trireme config set` and `trireme keys rotate` roll over the masters in the same way, with the same authority.
+//! `trireme config set` and `trireme keys rotate` roll over the masters in the same way, with the
+//! same authority.
 
 mod apply;
 mod change;

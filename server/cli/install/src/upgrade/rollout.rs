@@ -1,4 +1,5 @@
-//! The administrator's side of an upgrade: it checks all machines, takes a backup, and gives one after the other its order.
+//! The administrator's side of an upgrade: it checks all machines, takes a backup, and gives one
+//! after the other its order.
 
 use std::fs;
 use std::path::Path;
@@ -24,7 +25,8 @@ use crate::layout::{BINARY, Installation, LIB};
 use crate::steps::{Steps, wait_until};
 use crate::{cluster_settings, master};
 
-/// A machine may need four timeouts to install, one to wait for the confirmation, and four to go back.
+/// A machine may need four timeouts to install, one to wait for the confirmation, and four to go
+/// back.
 const TIMEOUTS_PER_MACHINE: u32 = 10;
 /// Between two questions to a machine that restarts.
 const POLL: Duration = Duration::from_millis(200);
@@ -69,7 +71,8 @@ impl Inbox {
         })
     }
 
-    /// For orders that hold secrets. The address proves too little, because a kubelet's certificate may name it.
+    /// For orders that hold secrets. The address proves too little, because a kubelet's certificate
+    /// may name it.
     fn of_verified_master(address: &str) -> Result<Self> {
         let mut access = master::access(vec![address.to_owned()])?;
         access.routing.server_name = Some("kubernetes.default.svc".to_owned());
@@ -102,7 +105,8 @@ struct Machine<'a> {
     /// The node on a master's machine.
     node: Option<Inbox>,
     delivery: Delivery<'a>,
-    /// Whether an interrupted command has left an order open on it, which ends in a rollback unless it is confirmed.
+    /// Whether an interrupted command has left an order open on it, which ends in a rollback unless
+    /// it is confirmed.
     has_open_order: bool,
 }
 
@@ -371,7 +375,8 @@ impl Rollout {
             }
             Ok(())
         };
-        // The restart may have broken the connection: the machine's state says whether the order has arrived.
+        // The restart may have broken the connection: the machine's state says whether the order
+        // has arrived.
         let _ = wait_until(self.timeout, send).await;
         match refusal {
             Some(error) => Err(error.into()),
@@ -441,7 +446,8 @@ impl Rollout {
 }
 
 impl Machine<'_> {
-    /// A node's answer has come through a master, so the node has its connection to the masters too.
+    /// A node's answer has come through a master, so the node has its connection to the masters
+    /// too.
     async fn runs_as_ordered(&self, status: &MachineStatus) -> Result<()> {
         let binary = match self.delivery {
             Delivery::Binary(binary) => binary,
@@ -458,7 +464,8 @@ impl Machine<'_> {
     }
 }
 
-/// Passes if the master at this address runs with the settings of a change. Other changes need no confirmation.
+/// Passes if the master at this address runs with the settings of a change. Other changes need no
+/// confirmation.
 pub(super) async fn runs_with(change: &MasterChange, address: &str) -> Result<()> {
     let MasterChange::Settings { bundle, .. } = change else {
         bail!("its open order is another command's")

@@ -1,4 +1,5 @@
-//! What an installation needs to take upgrades: the keys that it trusts, an inbox, and root's units.
+//! What an installation needs to take upgrades: the keys that it trusts, an inbox, and root's
+//! units.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -20,7 +21,8 @@ const OF_GROUP_AND_OTHERS: u32 = 0o077;
 /// The keys of the cluster that a node is leaving, until it has those of the new one.
 const OUTDATED_KEYS: &str = "/etc/trireme/upgrade.pub.outdated";
 
-/// Makes [`set_up`] choose the trusted keys again. A machine without any stays excluded from upgrades.
+/// Makes [`set_up`] choose the trusted keys again. A machine without any stays excluded from
+/// upgrades.
 pub fn distrust_keys(steps: &Steps) -> Result<()> {
     if Path::new(TRUSTED_KEYS).exists() {
         steps.run(&["mv", TRUSTED_KEYS, OUTDATED_KEYS])
@@ -31,7 +33,8 @@ pub fn distrust_keys(steps: &Steps) -> Result<()> {
 
 pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
     let has_moved = Path::new(OUTDATED_KEYS).exists();
-    // Once for each cluster: afterwards the file is the administrator's, and nothing from the cluster changes it.
+    // Once for each cluster: afterwards the file is the administrator's, and nothing from the
+    // cluster changes it.
     if (has_moved || !installation.is_complete)
         && !Path::new(TRUSTED_KEYS).exists()
         && steps.begin("choose the keys that authorize upgrades")
@@ -76,7 +79,8 @@ pub async fn set_up(steps: &Steps, installation: &Installation) -> Result<()> {
     units::start(steps, units::UPGRADE_TRIGGER, "", false)
 }
 
-/// A new cluster gets a new key, unless the machine has one. A machine that joins trusts the keys of the master by which it joins.
+/// A new cluster gets a new key, unless the machine has one. A machine that joins trusts the keys
+/// of the master by which it joins.
 async fn trusted_keys(steps: &Steps, installation: &Installation) -> Result<String> {
     if installation.join.is_empty() {
         if Path::new(UPGRADE_KEY).exists() {

@@ -1,5 +1,5 @@
-//! The check of the store's size before an upgrade. Masters up to 0.3.0 do not count derived data, so the same objects may fill
-//! the memory budget afterwards.
+//! The check of the store's size before an upgrade. Masters up to 0.3.0 do not count derived data,
+//! so the same objects may fill the memory budget afterwards.
 
 use anyhow::{Context, Result};
 use api_json::Value;
@@ -17,7 +17,8 @@ use trireme_process::say;
 /// Objects in a page. The command runs on a master's machine, and holds one decoded page.
 const PAGE_OBJECTS: usize = 50;
 
-/// Warns if the store would be full as this build counts it. No failure stops the upgrade, which may be the remedy.
+/// Warns if the store would be full as this build counts it. No failure stops the upgrade, which
+/// may be the remedy.
 pub(super) async fn warn_if_full(client: &Client) {
     match recount(client).await {
         Ok(Some(usage)) if usage.is_full() => {

@@ -1,4 +1,5 @@
-//! The EncryptionConfiguration: which resources are encrypted, and which KMS plugin protects the keys.
+//! The EncryptionConfiguration: which resources are encrypted, and which KMS plugin protects the
+//! keys.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! Envelope encryption of `secrets.key`: a random key encrypts the file's text, and a KMS plugin encrypts that key.
+//! Envelope encryption of `secrets.key`: a random key encrypts the file's text, and a KMS plugin
+//! encrypts that key.
 //!
 //! The file names its plugin, so every command that reads it works without further flags.
 
@@ -43,7 +44,8 @@ impl Envelope {
         })
     }
 
-    /// Decrypts a file. Blocks. It asks a plugin unless `known` has the key: the configured one of the file's name, if there is one.
+    /// Decrypts a file. Blocks. It asks a plugin unless `known` has the key: the configured one of
+    /// the file's name, if there is one.
     pub(crate) fn open(
         file: WrappedFile,
         configured: &[KmsPlugin],

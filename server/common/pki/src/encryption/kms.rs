@@ -85,7 +85,8 @@ impl KmsPlugin {
         path.strip_prefix('@').map_or_else(|| format!("/{path}"), |name| format!("\0{name}"))
     }
 
-    /// The name of the relay that `trireme install` sets up for its socket. It has a hash, because a socket's path is short.
+    /// The name of the relay that `trireme install` sets up for its socket. It has a hash, because
+    /// a socket's path is short.
     pub fn relay_name(&self) -> String {
         let hash = digest(&SHA256, self.socket_address().as_bytes());
         let number =
@@ -98,7 +99,8 @@ impl KmsPlugin {
         format!("/run/{}.sock", self.relay_name())
     }
 
-    /// Connects to the plugin, or else to its relay: the socket may be root's, or hidden from the master's unit.
+    /// Connects to the plugin, or else to its relay: the socket may be root's, or hidden from the
+    /// master's unit.
     async fn connect(self) -> std::io::Result<TokioIo<UnixStream>> {
         let stream = match UnixStream::connect(self.socket_address()).await {
             Ok(stream) => stream,

@@ -1,8 +1,9 @@
 //! The `:authority` rewrite: HTTP/2 requests whose authority is not a host and a port.
 //!
-//! etcd's clients before 3.5.1 send a URL or a list of endpoints there, and gRPC's clients the path of a Unix socket. Servers in Go
-//! do not look at it; hyper refuses the request as malformed (RFC 9113, 8.3.1). So it is overwritten with as many letters, in as
-//! many bytes: the tables of header compression keep the same size on both sides.
+//! etcd's clients before 3.5.1 send a URL or a list of endpoints there, and gRPC's clients the path
+//! of a Unix socket. Servers in Go do not look at it; hyper refuses the request as malformed (RFC
+//! 9113, 8.3.1). So it is overwritten with as many letters, in as many bytes: the tables of header
+//! compression keep the same size on both sides.
 //!
 //! Only the first request of a connection is looked at, unless that one had to be rewritten.
 
@@ -196,7 +197,8 @@ mod tests {
     use super::super::http2_frame::frame;
     use super::*;
 
-    /// A request as grpc-go sends it, with this authority (compressed where the first bit of its length is set).
+    /// A request as grpc-go sends it, with this authority (compressed where the first bit of its
+    /// length is set).
     fn request(authority: &[u8]) -> Vec<u8> {
         // POST, a path to be remembered, the authority, a name of its own.
         frame(

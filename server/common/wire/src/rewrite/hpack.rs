@@ -1,4 +1,5 @@
-//! HPACK, the header compression of HTTP/2 (RFC 7541), as far as it takes to find a header without decoding the others.
+//! HPACK, the header compression of HTTP/2 (RFC 7541), as far as it takes to find a header without
+//! decoding the others.
 
 use std::ops::Range;
 
@@ -26,7 +27,8 @@ pub struct Text {
     pub place: Range<usize>,
 }
 
-/// The field that begins at a place, changes of the tables' size passed over; `None` at the end, and when it is damaged.
+/// The field that begins at a place, changes of the tables' size passed over; `None` at the end,
+/// and when it is damaged.
 pub fn field(block: &[u8], mut at: usize) -> Option<Field> {
     loop {
         let (start, first) = (at, *block.get(at)?);

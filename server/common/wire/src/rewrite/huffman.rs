@@ -1,4 +1,5 @@
-//! HPACK's Huffman code (RFC 7541, appendix B), for the characters with codes of up to 15 bits: printable ASCII but the backslash.
+//! HPACK's Huffman code (RFC 7541, appendix B), for the characters with codes of up to 15 bits:
+//! printable ASCII but the backslash.
 
 /// The length of the shortest code.
 const BITS_MIN: usize = 5;

@@ -1,4 +1,5 @@
-//! Rewrites of what clients send, made before hyper reads it: requests that it refuses and the servers of Kubernetes and etcd take.
+//! Rewrites of what clients send, made before hyper reads it: requests that it refuses and the
+//! servers of Kubernetes and etcd take.
 
 pub mod authority;
 #[cfg(test)]

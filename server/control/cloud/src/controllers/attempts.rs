@@ -1,4 +1,5 @@
-//! When to ask the cloud about an object: at once when the question is new, else after a while. Clouds limit their clients' rates.
+//! When to ask the cloud about an object: at once when the question is new, else after a while.
+//! Clouds limit their clients' rates.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -33,7 +34,8 @@ impl<Q: PartialEq> Attempts<Q> {
         self.0.get(uid).filter(|last| last.is_answered).map(|last| &last.question)
     }
 
-    /// Notes a result, which holds for `period` unless it is a failure. Returns the message of a failure that is new.
+    /// Notes a result, which holds for `period` unless it is a failure. Returns the message of a
+    /// failure that is new.
     pub fn record(
         &mut self,
         uid: &str,

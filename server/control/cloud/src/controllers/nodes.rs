@@ -1,5 +1,5 @@
-//! The node controller, which completes a new Node from its instance, and the node lifecycle controller, which asks why one is
-//! not ready.
+//! The node controller, which completes a new Node from its instance, and the node lifecycle
+//! controller, which asks why one is not ready.
 
 use api_kinds::core::node::NODE;
 use api_types::core::{Node, NodeAddress, NodeSpec, Taint, TaintEffect};

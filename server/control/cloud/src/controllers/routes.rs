@@ -1,4 +1,5 @@
-//! The route controller: a route in the cloud for each subnet of each of its nodes, and the condition `NetworkUnavailable`.
+//! The route controller: a route in the cloud for each subnet of each of its nodes, and the
+//! condition `NetworkUnavailable`.
 
 use api_kinds::core::node::NODE;
 use api_types::core::{Node, NodeCondition, NodeSpec};

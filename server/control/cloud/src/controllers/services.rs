@@ -1,4 +1,5 @@
-//! The service controller: a load balancer for each Service of that type without a class, and its addresses in the status.
+//! The service controller: a load balancer for each Service of that type without a class, and its
+//! addresses in the status.
 
 use std::collections::BTreeSet;
 
@@ -73,7 +74,8 @@ async fn attempt(
     let (uid, wanted) = (balancer.uid.clone(), is_wanted.then(|| balancer.clone()));
     let inputs = (wanted.clone(), service.status().clone());
     if attempts.answered(&uid).is_some_and(|last| is_overwritten(last, &inputs)) {
-        // Writing back before the next change or resync would make the two controllers overwrite each other without end.
+        // Writing back before the next change or resync would make the two controllers overwrite
+        // each other without end.
         attempts.record(&uid, inputs, Ok(()), RESYNC_PERIOD);
         cluster.warn(&SERVICE, service.metadata(), "LoadBalancerConflict", CONFLICT).await;
     } else if attempts.is_due(&uid, &inputs) {

@@ -1,4 +1,5 @@
-//! Load balancers without a cloud: an address from a pool that a node announces, or the addresses of the nodes themselves.
+//! Load balancers without a cloud: an address from a pool that a node announces, or the addresses
+//! of the nodes themselves.
 //!
 //! The Services' statuses are the record of what is taken.
 
@@ -20,13 +21,15 @@ use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::load_balancer_status::Delivery;
 use crate::provider::{LoadBalancer, LoadBalancerStatus, Port, Provider};
 
-/// The ports that no Service may take from the machines: ssh, masters', the tunnel, agents', and node ports.
+/// The ports that no Service may take from the machines: ssh, masters', the tunnel, agents', and
+/// node ports.
 const RESERVED_PORTS: [RangeInclusive<u32>; 6] =
     [22..=22, 2379..=2380, 6440..=6449, 8472..=8472, 10250..=10256, 30000..=32767];
 
 /// Annotation of a Service: with `true`, it serves on the masters' virtual address too.
 const VIRTUAL_ADDRESS: &str = "trireme.io/virtual-address";
-/// Annotation of a Node with `--node-external-ip`. An external address from another source opens no port.
+/// Annotation of a Node with `--node-external-ip`. An external address from another source opens no
+/// port.
 const SERVES_EXTERNAL_IPS: &str = "trireme.io/serves-external-ips";
 
 static HOST_PORT_PODS: Selection = Selection(&POD, &["hostPort"]);
@@ -163,7 +166,8 @@ fn free_nodes<'a>(
     Ok(free)
 }
 
-/// An external address hides the internal one of its family, which must not reach the public DNS. The node serves on both.
+/// An external address hides the internal one of its family, which must not reach the public DNS.
+/// The node serves on both.
 fn published_addresses(balancer: &LoadBalancer, node: &Node) -> Vec<String> {
     let of_type = |kind: &str| -> Vec<IpAddr> {
         let addresses = node.status().addresses().iter().filter(|it| it.type_() == kind);

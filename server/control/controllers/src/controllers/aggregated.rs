@@ -1,4 +1,5 @@
-//! The objects of aggregated APIs. Other servers store them, so they are not in the view, and controllers ask for lists.
+//! The objects of aggregated APIs. Other servers store them, so they are not in the view, and
+//! controllers ask for lists.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use crate::{Intent, Key, Now, Plan, View};
 const METRICS_GROUPS: [&str; 3] =
     ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
 
-/// The aggregated APIs that may store objects. One whose Service does not exist counts as uninstalled.
+/// The aggregated APIs that may store objects. One whose Service does not exist counts as
+/// uninstalled.
 pub(super) fn apis(view: &View) -> impl Iterator<Item = &APIServiceSpec> {
     view.all::<APIService>("").map(|(_, api)| api.spec()).filter(|spec| {
         let Some(service) = spec.service().present() else { return false };
@@ -103,7 +105,8 @@ pub(super) struct Listing {
 }
 
 impl Listing {
-    /// The lists that the last plan asked for. Otherwise it asks for them in this plan, and returns `None`.
+    /// The lists that the last plan asked for. Otherwise it asks for them in this plan, and returns
+    /// `None`.
     pub(super) fn fetch(
         apis: &[&APIServiceSpec],
         namespace: &str,

@@ -1,6 +1,7 @@
 //! PodDisruptionBudgets: how many of the pods that they select may be evicted at the moment.
 //!
-//! `pods/eviction` takes from the status that is kept here, and writes down whom it took; both write only over what they have read.
+//! `pods/eviction` takes from the status that is kept here, and writes down whom it took; both
+//! write only over what they have read.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +26,8 @@ pub(super) static CONTROLLER: Controller =
         .of(&POD_DISRUPTION_BUDGET)
         .keeping_timers();
 
-/// A pod whose eviction was allowed, and that is not being deleted so much later, stays (`DeletionTimeout`).
+/// A pod whose eviction was allowed, and that is not being deleted so much later, stays
+/// (`DeletionTimeout`).
 const DELETION_LIMIT_US: i64 = 120_000_000;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
@@ -65,7 +67,8 @@ fn pods_scaled_by<'a>(view: &'a View, uid: &'a str) -> impl Iterator<Item = &'a 
     view.pods_of(uid).chain(of_sets).map(|pod| &*pod.meta)
 }
 
-/// Whether an owner got another spec or is gone. The expected pods follow its scale even if no pod changes.
+/// Whether an owner got another spec or is gone. The expected pods follow its scale even if no pod
+/// changes.
 fn may_resize_workload(view: &View, change: &Change) -> bool {
     let Some(old) = &change.old else { return false };
     change.new.as_ref().is_none_or(|new| new.generation != old.generation)
@@ -130,8 +133,8 @@ fn is_unchanged(old: &Value, new: &Value) -> bool {
     }
 }
 
-/// How many pods a budget speaks of: those that are there, or, for a share or a number that may be missing, as many as their
-/// workloads are to have.
+/// How many pods a budget speaks of: those that are there, or, for a share or a number that may be
+/// missing, as many as their workloads are to have.
 fn expected(
     view: &View,
     budget: &Budget<'_>,
@@ -206,7 +209,8 @@ fn scale(view: &View, namespace: &str, owner: &Owner) -> Result<Option<(String, 
     Ok(scale.filter(|scale| scale.uid == owner.uid).map(|scale| (scale.uid, scale.desired)))
 }
 
-/// When this manager first saw each entry of `disruptedPods`, by the steady clock: the entry's own time is another master's.
+/// When this manager first saw each entry of `disruptedPods`, by the steady clock: the entry's own
+/// time is another master's.
 type Evictions = BTreeMap<(String, i64), i64>;
 
 /// The status of a budget by the state of its pods.

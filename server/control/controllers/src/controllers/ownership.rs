@@ -1,5 +1,5 @@
-//! Which objects a workload manages: it takes in those that its selector matches and that belong to nobody, and lets go of those
-//! that it matches no longer.
+//! Which objects a workload manages: it takes in those that its selector matches and that belong to
+//! nobody, and lets go of those that it matches no longer.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -87,7 +87,8 @@ pub(super) fn managed_by(kind: &Kind, meta: &Meta) -> OwnerReference {
     })
 }
 
-/// The metadata, without a name, of an object that is made from a template for an owner that manages it.
+/// The metadata, without a name, of an object that is made from a template for an owner that
+/// manages it.
 pub(super) fn metadata_from_template(
     template: &ObjectMeta,
     kind: &Kind,
@@ -115,7 +116,8 @@ pub(super) fn pod_from_template(
     typed!(core::Pod { metadata, spec: template.spec() })
 }
 
-/// Reports a refused creation as the event FailedCreate. It goes first in the plan, where it depends on no request.
+/// Reports a refused creation as the event FailedCreate. It goes first in the plan, where it
+/// depends on no request.
 pub(super) fn report_refusal(kind: &'static Kind, meta: &Meta, now: &Now, plan: &mut Plan) {
     if let Some(why) = now.refused("create") {
         plan.intents.insert(
@@ -125,8 +127,8 @@ pub(super) fn report_refusal(kind: &'static Kind, meta: &Meta, now: &Now, plan: 
     }
 }
 
-/// The workloads of a kind that a change concerns: the one that changed, and those whose pods or revisions did. A revision that is
-/// new was made by its owner.
+/// The workloads of a kind that a change concerns: the one that changed, and those whose pods or
+/// revisions did. A revision that is new was made by its owner.
 pub(super) fn wakes<K: Selecting>(view: &View, change: &Change) -> Vec<Key> {
     let kind = K::resource();
     if change.is(kind) {
@@ -152,8 +154,8 @@ pub(super) fn wakes<K: Selecting>(view: &View, change: &Change) -> Vec<Key> {
     keys
 }
 
-/// Plans what makes the workload manage exactly the pods and revisions that it should. One that is being deleted takes in nothing,
-/// and leaves the rest to the garbage collector.
+/// Plans what makes the workload manage exactly the pods and revisions that it should. One that is
+/// being deleted takes in nothing, and leaves the rest to the garbage collector.
 pub(super) fn claim<K>(
     view: &View,
     workload: &Workload<'_, K>,

@@ -1,4 +1,5 @@
-//! The pod condition DisruptionTarget: set before a controller deletes a pod, and withdrawn when no deletion follows.
+//! The pod condition DisruptionTarget: set before a controller deletes a pod, and withdrawn when no
+//! deletion follows.
 //!
 //! The pod failure policy of a Job tells by it that a pod did not fail by its own fault.
 

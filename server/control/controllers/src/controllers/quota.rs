@@ -1,7 +1,8 @@
-//! The ResourceQuota controller: puts a quota in force (`status.hard`), and counts what its namespace uses (`status.used`).
+//! The ResourceQuota controller: puts a quota in force (`status.hard`), and counts what its
+//! namespace uses (`status.used`).
 //!
-//! Admission adds to the usage in the very command that writes an object. A count is written over the revision of the quota that
-//! it was made at, so it never overlooks an object that was charged.
+//! Admission adds to the usage in the very command that writes an object. A count is written over
+//! the revision of the quota that it was made at, so it never overlooks an object that was charged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +27,12 @@ pub(super) static CONTROLLER: Controller = Controller {
     ..Controller::new("resourcequota-controller", wakes, reconcile).of(&RESOURCE_QUOTA)
 };
 
-/// The pause after a count, for each object in it: a namespace of 10,000 pods is counted twice a second at most.
+/// The pause after a count, for each object in it: a namespace of 10,000 pods is counted twice a
+/// second at most.
 const PAUSE_PER_OBJECT_US: i64 = 50;
 
-/// The count after changes that free no room is only a check, because admission has charged them. Most pods start within this
-/// time, and are then parsed once.
+/// The count after changes that free no room is only a check, because admission has charged them.
+/// Most pods start within this time, and are then parsed once.
 const CHECK_DELAY_US: i64 = 5_000_000;
 /// No request lasts longer: a charge that is still pending belongs to a master that has died.
 const PENDING_LIMIT_US: i64 = 60_000_000;
@@ -96,8 +98,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-/// Puts other limits of the same resources in force. That needs no count, and so no revision: a busy quota would never stand still
-/// for as long as a count takes.
+/// Puts other limits of the same resources in force. That needs no count, and so no revision: a
+/// busy quota would never stand still for as long as a count takes.
 fn new_limits(key: &Key, quota: &ResourceQuota) -> Option<Intent> {
     let [wanted, in_force] = [quota.spec().hard(), quota.status().hard()].map(Resources::from);
     let has_same_resources =
@@ -145,7 +147,8 @@ struct Count {
     quota: ResourceQuota,
     hard: Resources,
     used: Resources,
-    /// The usage of each object by its revision, so that the next count parses only what has changed.
+    /// The usage of each object by its revision, so that the next count parses only what has
+    /// changed.
     known: BTreeMap<Revision, Arc<Resources>>,
     /// When the first deleted pod stops counting, by the wall clock.
     changes_at_us: Option<i64>,

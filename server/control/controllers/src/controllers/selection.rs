@@ -1,4 +1,5 @@
-//! The choice of controllers by `--controllers`, with the names and the syntax of kube-controller-manager's flag.
+//! The choice of controllers by `--controllers`, with the names and the syntax of
+//! kube-controller-manager's flag.
 
 use std::ptr;
 
@@ -17,10 +18,12 @@ pub const NODE_LIFECYCLE: &str = "node-lifecycle-controller";
 const ENDPOINTS: &str = "endpoints-controller";
 const ENDPOINT_SLICES: &str = "endpointslice-controller";
 
-/// A controller of kube-controller-manager: its name, its alias if it has one, and those of [`ALL`] that do its work.
+/// A controller of kube-controller-manager: its name, its alias if it has one, and those of [`ALL`]
+/// that do its work.
 type Row = (&'static str, Option<&'static str>, &'static [&'static Controller]);
 
-/// kube-controller-manager's controllers. One of [`ALL`] that is in no row is chosen by its own name.
+/// kube-controller-manager's controllers. One of [`ALL`] that is in no row is chosen by its own
+/// name.
 #[rustfmt::skip]
 static NAMES: &[Row] = &[
     ("bootstrap-signer-controller", Some("bootstrapsigner"), &[&auth::bootstrap_signer::CONTROLLER]),

@@ -1,4 +1,5 @@
-//! Warns of objects that the view could not decode. No controller works on them, or on their owners, until they change.
+//! Warns of objects that the view could not decode. No controller works on them, or on their
+//! owners, until they change.
 
 use super::garbage::collector::{decode, encode};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};

@@ -19,7 +19,8 @@ pub struct JobPod {
     pub ignored_failures: i64,
     /// Sum of the restart counts, with those of init containers.
     pub restarts: i64,
-    /// When it terminated, microseconds since the Unix epoch; an estimate when the node has not reported it.
+    /// When it terminated, microseconds since the Unix epoch; an estimate when the node has not
+    /// reported it.
     pub ended_us: i64,
     /// Name and exit code of the containers that failed, init containers last.
     pub exit_codes: Box<[(Box<str>, i64)]>,
@@ -159,7 +160,8 @@ impl JobPod {
     }
 }
 
-/// When a pod terminated: the end of its last container, or else when it became unready, was deleted or was created.
+/// When a pod terminated: the end of its last container, or else when it became unready, was
+/// deleted or was created.
 fn ended_us(pod: &JobPodJson<'_>) -> i64 {
     // Sidecars terminate last.
     let is_sidecar = |status: &&Container<'_>| {
@@ -188,7 +190,8 @@ fn ended_us(pod: &JobPodJson<'_>) -> i64 {
         .unwrap_or(0)
 }
 
-/// The reader names its fields for serde, which ignores a misspelt one: in these pods the compiler checks the names.
+/// The reader names its fields for serde, which ignores a misspelt one: in these pods the compiler
+/// checks the names.
 #[cfg(test)]
 mod tests {
     use api_types::core::{ContainerStatus, Pod, PodStatus};

@@ -7,7 +7,8 @@ use api_cache::StringList;
 use api_json::Text;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 
-/// The labels of an object, sorted by key. Most objects have a few, for which a map would take several times the memory.
+/// The labels of an object, sorted by key. Most objects have a few, for which a map would take
+/// several times the memory.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Labels(pub(crate) Arc<StringList>);
 

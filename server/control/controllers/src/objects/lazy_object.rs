@@ -39,7 +39,8 @@ fn with_size(object: Value) -> (Value, usize) {
     (object, bytes)
 }
 
-/// An object without its managedFields: no controller reads them, and an update without them keeps them.
+/// An object without its managedFields: no controller reads them, and an update without them keeps
+/// them.
 pub(crate) fn decode(json: &[u8]) -> Option<Value> {
     let mut object: Value = api_json::from_slice(json).ok()?;
     PartialObjectMetadata::of_mut(&mut object).metadata_mut().remove(ObjectMeta::MANAGED_FIELDS);

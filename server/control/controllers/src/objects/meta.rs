@@ -86,7 +86,8 @@ pub struct Meta {
     pub created_us: i64,
 }
 
-/// The JSON form of metadata, borrowed from the object's bytes. Other fields are skipped without decoding.
+/// The JSON form of metadata, borrowed from the object's bytes. Other fields are skipped without
+/// decoding.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(super) struct MetaJson<'a> {

@@ -7,7 +7,8 @@ use api_types::core::Node;
 /// The label with a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// The reason of the condition Ready from the fast detection of a dead node until the end of its grace period.
+/// The reason of the condition Ready from the fast detection of a dead node until the end of its
+/// grace period.
 pub const SUSPECTED: &str = "NodeUnreachable";
 /// Its reason from then on.
 pub const STOPPED_REPORTING: &str = "NodeStatusUnknown";
@@ -17,10 +18,12 @@ pub trait NodeExt {
     /// The status of the condition Ready; `None` before the node has reported one.
     fn readiness(&self) -> Option<ConditionStatus>;
 
-    /// Whether it is Unknown although its grace period has not ended. Nothing irreversible may follow from that.
+    /// Whether it is Unknown although its grace period has not ended. Nothing irreversible may
+    /// follow from that.
     fn is_suspected(&self) -> bool;
 
-    /// Whether the masters have lost contact with it, within its grace period or after it. Its pods then get no traffic.
+    /// Whether the masters have lost contact with it, within its grace period or after it. Its pods
+    /// then get no traffic.
     fn is_unreachable(&self) -> bool;
 
     /// Whether it has reported that it is not ready, or has been silent for its grace period.
@@ -29,7 +32,8 @@ pub trait NodeExt {
             && !self.is_suspected()
     }
 
-    /// Whether an administrator has declared that it is shut down: nothing has to wait for its kubelet.
+    /// Whether an administrator has declared that it is shut down: nothing has to wait for its
+    /// kubelet.
     fn is_out_of_service(&self) -> bool;
 
     /// Whether it has been silent for so long that pods of it were failed over.

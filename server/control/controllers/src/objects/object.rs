@@ -15,7 +15,8 @@ pub struct Object<'a, K> {
     pub kind: &'static Kind,
     /// Its metadata.
     pub meta: &'a Meta,
-    /// The complete object. What is read through this field lives as long as the cache, and not only as long as this handle.
+    /// The complete object. What is read through this field lives as long as the cache, and not
+    /// only as long as this handle.
     pub body: &'a K,
 }
 

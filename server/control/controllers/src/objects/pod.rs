@@ -50,7 +50,8 @@ pub struct Pod {
     pub meta: Arc<Meta>,
     /// Name of its node; empty while it is not bound.
     pub node: Box<str>,
-    /// The node that its affinity names, while it is not bound: the one that a DaemonSet made it for.
+    /// The node that its affinity names, while it is not bound: the one that a DaemonSet made it
+    /// for.
     pub meant_for: Box<str>,
     /// `status.phase`
     pub phase: Phase,
@@ -409,7 +410,8 @@ mod tests {
         assert_eq!(Pod::read(b"{}", 1), None);
     }
 
-    /// The reader names its fields for serde, which ignores a misspelt one: here the compiler checks the names.
+    /// The reader names its fields for serde, which ignores a misspelt one: here the compiler
+    /// checks the names.
     #[test]
     fn every_field_is_read_from_a_typed_pod() {
         let (yes, in_) = (ConditionStatus::True, core::NodeSelectorOperator::In);

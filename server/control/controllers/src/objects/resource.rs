@@ -1,4 +1,5 @@
-//! The kind of each typed view, so that a lookup or a request cannot name one kind and mean another.
+//! The kind of each typed view, so that a lookup or a request cannot name one kind and mean
+//! another.
 
 use api_kinds::Kind;
 use api_types::{Field, View};

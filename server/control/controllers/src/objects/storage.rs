@@ -1,4 +1,5 @@
-//! The fields that PersistentVolumes and their claims have in common, and the references between them.
+//! The fields that PersistentVolumes and their claims have in common, and the references between
+//! them.
 
 use api_types::View;
 use api_types::core::{
@@ -56,7 +57,8 @@ pub fn claim_key(volume: &PersistentVolume) -> Option<Key> {
     volume.spec().claim_ref().present().map(|claim| Key::new(claim.namespace(), claim.name()))
 }
 
-/// The provisioned folder, `pvc-UID`, that a volume's path leads into, unless it was provisioned for this volume.
+/// The provisioned folder, `pvc-UID`, that a volume's path leads into, unless it was provisioned
+/// for this volume.
 pub fn borrowed_folder(volume: &PersistentVolume) -> Option<&str> {
     let paths = [volume.spec().host_path().path(), volume.spec().local().path()];
     let folder = paths

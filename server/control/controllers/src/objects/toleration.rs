@@ -31,8 +31,9 @@ impl AnyToleration for Toleration {
     }
 }
 
-/// How long tolerations, each with its `tolerationSeconds`, allow a taint, in microseconds; `None` for ever. The taint counts
-/// as one with the effect NoExecute, which the dry run of a DeviceTaintRule does not have yet.
+/// How long tolerations, each with its `tolerationSeconds`, allow a taint, in microseconds; `None`
+/// for ever. The taint counts as one with the effect NoExecute, which the dry run of a
+/// DeviceTaintRule does not have yet.
 pub fn tolerated_us<'a, T: AnyToleration + 'a>(
     tolerations: impl Iterator<Item = (&'a T, Option<i64>)>,
     taint: &impl AnyTaint,

@@ -84,7 +84,8 @@ impl ReplicaSet {
         Self { meta, replicas, min_ready_s, selector, stored }
     }
 
-    /// The complete object. That of a ReplicationController has the same fields, but for the selector.
+    /// The complete object. That of a ReplicationController has the same fields, but for the
+    /// selector.
     pub fn object(&self) -> apps::ReplicaSet {
         self.stored.get()
     }
@@ -105,7 +106,8 @@ impl Deployment {
                 let bounds = spec.strategy().rolling_update();
                 let surge = amount(bounds.max_surge(), replicas, true);
                 let unavailable = amount(bounds.max_unavailable(), replicas, false).min(replicas);
-                // Both can round to 0. As in Kubernetes one pod may be unavailable then, or the update could not proceed.
+                // Both can round to 0. As in Kubernetes one pod may be unavailable then, or the
+                // update could not proceed.
                 RollingUpdate {
                     surge,
                     unavailable: if surge == 0 && unavailable == 0 { 1 } else { unavailable },
@@ -133,8 +135,8 @@ impl Deployment {
     }
 }
 
-/// Resolves a number of pods or a percentage of `replicas`, rounded up for `maxSurge` and down for `maxUnavailable`.
-/// A percentage can be any number; the result has the range of the API's counts.
+/// Resolves a number of pods or a percentage of `replicas`, rounded up for `maxSurge` and down for
+/// `maxUnavailable`. A percentage can be any number; the result has the range of the API's counts.
 pub fn amount(value: &IntOrString, replicas: i64, up: bool) -> i64 {
     let Some(text) = value.as_str() else { return value.as_int().unwrap_or(0) };
     let share: i64 = text.trim_end_matches('%').parse().unwrap_or(0);

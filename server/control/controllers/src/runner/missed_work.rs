@@ -1,6 +1,7 @@
 //! The check that controllers at rest have nothing to do.
 //!
-//! Nothing resyncs periodically, so a controller that lacks a wake-up or a timer stalls for good. Tests look for that here.
+//! Nothing resyncs periodically, so a controller that lacks a wake-up or a timer stalls for good.
+//! Tests look for that here.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +10,8 @@ use crate::{Intent, Key, Moment, Now};
 
 /// How far the check looks ahead if no timer is set: longer than any wait of a controller's own.
 const LOOKAHEAD_MAX_US: i64 = 48 * 3600 * 1_000_000;
-/// A key whose timer is this near may be delayed on purpose: by a throttle, or by [`Controller::delay_us`](crate::Controller).
+/// A key whose timer is this near may be delayed on purpose: by a throttle, or by
+/// [`Controller::delay_us`](crate::Controller).
 const DELAY_MAX_US: i64 = 5_000_000;
 
 /// A request that a controller would send, but that nothing wakes it for.
@@ -24,7 +26,8 @@ pub struct MissedWork {
 }
 
 impl Runner {
-    /// Reconciles every key as if it were just before the next timer, without any effect. Finds nothing while work is under way.
+    /// Reconciles every key as if it were just before the next timer, without any effect. Finds
+    /// nothing while work is under way.
     pub fn missed_work(&self, now: Moment) -> Vec<MissedWork> {
         let is_idle =
             self.ready.is_empty() && self.in_flight.is_empty() && self.deferred.is_empty();

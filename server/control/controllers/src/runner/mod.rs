@@ -1,11 +1,12 @@
 //! The controller manager's work queues: which controller reconciles which key, and when.
 //!
-//! A key is reconciled by one controller at a time, and only when the view includes that controller's own writes to it and
-//! those of the controllers that it depends on ([`Controller::after`]). So no decision is made on a state that an earlier
-//! decision has already changed, and no cache of expectations is needed as in Kubernetes.
+//! A key is reconciled by one controller at a time, and only when the view includes that
+//! controller's own writes to it and those of the controllers that it depends on
+//! ([`Controller::after`]). So no decision is made on a state that an earlier decision has already
+//! changed, and no cache of expectations is needed as in Kubernetes.
 //!
-//! Controllers only read the view, so a panic in one leaves nothing half changed. Its key is set aside with a back-off and a
-//! Warning event.
+//! Controllers only read the view, so a panic in one leaves nothing half changed. Its key is set
+//! aside with a back-off and a Warning event.
 
 mod missed_work;
 mod throttle;
@@ -26,26 +27,31 @@ use crate::timers::{self, Carried, TimerAge, Timers};
 use crate::view::{ObjectRef, id_of};
 use crate::{Answers, Change, Controller, Intent, Key, Moment, Now, Plan, Refusal, View};
 
-/// The first backoff after a failure; it doubles with each one, as in Kubernetes' rate-limiting queues.
+/// The first backoff after a failure; it doubles with each one, as in Kubernetes' rate-limiting
+/// queues.
 const BACKOFF_MIN_US: i64 = 5_000;
 /// The longest backoff: a failure that lasts costs one attempt a minute.
 const BACKOFF_MAX_US: i64 = 60_000_000;
 
-/// When the wall clock has gained so much on the steady one, all timers fire: some stand for a time of day.
+/// When the wall clock has gained so much on the steady one, all timers fire: some stand for a time
+/// of day.
 const CLOCK_JUMP_US: i64 = 1_000_000;
 
-/// The most objects listed, and keys examined, in one call of [`Runner::next`]: the scheduler runs between two calls.
+/// The most objects listed, and keys examined, in one call of [`Runner::next`]: the scheduler runs
+/// between two calls.
 const PAGE_MAX: usize = 1024;
-/// The most plans of one controller in flight: enough for their writes to share log entries. Each controller has its own, so
-/// that one whose requests hang in a webhook holds up no other, as that which publishes the webhook's endpoints.
+/// The most plans of one controller in flight: enough for their writes to share log entries. Each
+/// controller has its own, so that one whose requests hang in a webhook holds up no other, as that
+/// which publishes the webhook's endpoints.
 const IN_FLIGHT_MAX: usize = 64;
-/// A plan counts once more for each so many bytes of its largest body, which bounds those in flight to about 8 MiB. The pods of
-/// one plan share their template.
+/// A plan counts once more for each so many bytes of its largest body, which bounds those in flight
+/// to about 8 MiB. The pods of one plan share their template.
 const PLAN_WEIGHT_BYTES: usize = 128 << 10;
 /// The most that a plan counts: one that hangs in a webhook leaves room for others.
 const PLAN_WEIGHT_MAX: usize = IN_FLIGHT_MAX / 4;
 
-/// The namespace of keys that stand for a change that a controller's `wakes` has panicked on. Their name is a storage key.
+/// The namespace of keys that stand for a change that a controller's `wakes` has panicked on. Their
+/// name is a storage key.
 const UNHANDLED: &str = "/";
 
 /// A controller, by its row, and a key.
@@ -126,9 +132,11 @@ pub struct Runner {
     deferred: BTreeSet<(Revision, Item)>,
     /// By the steady clock: a wall clock that jumps neither wakes a key early nor lets it sleep.
     timers: BTreeSet<(i64, Item)>,
-    /// The time of each item in `timers`. The earliest is enough: its reconciliation plans the later ones again.
+    /// The time of each item in `timers`. The earliest is enough: its reconciliation plans the
+    /// later ones again.
     timer_of: BTreeMap<Item, i64>,
-    /// How many timers each controller has. Every Event has one: they are too many to count for the metrics.
+    /// How many timers each controller has. Every Event has one: they are too many to count for the
+    /// metrics.
     timer_counts: Vec<usize>,
     failures: BTreeMap<Item, u32>,
     throttle: Throttle<Item>,
@@ -203,12 +211,14 @@ impl Runner {
         timers::ages(&self.controllers, &self.carried, steady_us)
     }
 
-    /// Whether [`Runner::next`] has more to examine, even if it returned nothing: call it again soon.
+    /// Whether [`Runner::next`] has more to examine, even if it returned nothing: call it again
+    /// soon.
     pub fn is_busy(&self) -> bool {
         self.has_more || !matches!(self.initial_list, InitialList::Done)
     }
 
-    /// Wakes the keys of the next page of objects. Changes since the start of the epoch arrive as events.
+    /// Wakes the keys of the next page of objects. Changes since the start of the epoch arrive as
+    /// events.
     fn list_next_page(&mut self) {
         let after = match &self.initial_list {
             InitialList::NotStarted => {
@@ -244,14 +254,16 @@ impl Runner {
         }
     }
 
-    /// Reports that all events up to a revision have been applied; the snapshot includes that revision.
+    /// Reports that all events up to a revision have been applied; the snapshot includes that
+    /// revision.
     pub fn advance(&mut self, revision: Revision, snapshot: Snapshot) {
         self.view.advance(revision, snapshot);
     }
 
     fn wake_for(&mut self, change: &Change) {
         for row in 0..self.controllers.len() {
-            // A timer can be due in years, like that of a Job's TTL. It must not outlive its object.
+            // A timer can be due in years, like that of a Job's TTL. It must not outlive its
+            // object.
             if change.new.is_none()
                 && self.controllers[row].kind.is_some_and(|kind| change.is(kind))
             {
@@ -311,7 +323,8 @@ impl Runner {
         self.wake(item);
     }
 
-    /// The plan of an item during its pause: the warning, once. `None` when the item is to be worked on.
+    /// The plan of an item during its pause: the warning, once. `None` when the item is to be
+    /// worked on.
     fn plan_of_pause(&mut self, item: &Item) -> Option<Plan> {
         let aside = self.set_aside.get_mut(item)?;
         let (panic, until_us) = (aside.unreported.take(), aside.until_us);
@@ -373,7 +386,8 @@ impl Runner {
         self.timers.insert((steady_us, item));
     }
 
-    /// Removes an item's timer, if it has one, and wakes the item. That is safe at any time: its plan says when to come back.
+    /// Removes an item's timer, if it has one, and wakes the item. That is safe at any time: its
+    /// plan says when to come back.
     fn fire_timer(&mut self, item: Item) {
         let Some((timed, at_us)) = self.timer_of.remove_entry(&item) else { return };
         self.timers.remove(&(at_us, timed));
@@ -400,7 +414,8 @@ impl Runner {
         }
     }
 
-    /// The next plan with requests to send. Keys without any are skipped, up to a limit in one call.
+    /// The next plan with requests to send. Keys without any are skipped, up to a limit in one
+    /// call.
     pub fn next(&mut self, now: Moment) -> Option<PendingPlan> {
         self.steady_us = now.steady_us;
         self.list_next_page();

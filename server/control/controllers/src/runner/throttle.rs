@@ -1,7 +1,8 @@
 //! Rate limits for keys that do not converge although their requests succeed.
 //!
-//! Kubernetes limits every controller to 20 requests a second. Here only two kinds of loop are limited, so that a rollout keeps
-//! its speed: creating far more objects than the owner needs, and sending the same requests again and again.
+//! Kubernetes limits every controller to 20 requests a second. Here only two kinds of loop are
+//! limited, so that a rollout keeps its speed: creating far more objects than the owner needs, and
+//! sending the same requests again and again.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +10,14 @@ use crate::objects::Meta;
 use crate::{Intent, Plan};
 
 const SECOND_US: i64 = 1_000_000;
-/// A key may create each of its objects twice without delay, and this many more: enough for a person who deletes pods by hand.
+/// A key may create each of its objects twice without delay, and this many more: enough for a
+/// person who deletes pods by hand.
 const SPARE_CREATIONS: i64 = 50;
-/// After that it may create each once a second, and at most this many: about what kube-controller-manager's limit allows.
+/// After that it may create each once a second, and at most this many: about what
+/// kube-controller-manager's limit allows.
 const CREATIONS_PER_SECOND_MAX: i64 = 10;
-/// The same plan is sent this many times in a row, and then once a second. Races with other writers repeat it a few times.
+/// The same plan is sent this many times in a row, and then once a second. Races with other writers
+/// repeat it a few times.
 const REPEATS_MAX: u32 = 20;
 /// How often full budgets are dropped, which scans all of them.
 const SWEEP_INTERVAL_US: i64 = 60 * SECOND_US;
@@ -138,7 +142,8 @@ impl<K: Ord + Clone> Throttle<K> {
         None
     }
 
-    /// Records the result of a plan. Failed requests count for nothing: they have a backoff of their own.
+    /// Records the result of a plan. Failed requests count for nothing: they have a backoff of
+    /// their own.
     pub(super) fn record(&mut self, key: &K, created: u32, has_failed: bool, now_us: i64) {
         if has_failed {
             self.last_plans.remove(key);

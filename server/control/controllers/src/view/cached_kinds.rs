@@ -7,8 +7,8 @@ use api_kinds::Kind;
 use api_types::{View, apps, batch, core};
 use memchr::memmem;
 
-/// The kinds whose complete objects are cached: those with few objects, or that controllers read often. One row each.
-/// `raft_state::store::derived_size` must count them.
+/// The kinds whose complete objects are cached: those with few objects, or that controllers read
+/// often. One row each. `raft_state::store::derived_size` must count them.
 static COMPLETE: &[&Kind] = &[
     &api_kinds::api_registration::API_SERVICE,
     &api_kinds::apps::controller_revision::CONTROLLER_REVISION,
@@ -47,7 +47,8 @@ static TYPED: &[&Kind] = &[
     &api_kinds::apps::deployment::DEPLOYMENT,
 ];
 
-/// The kinds that are cached as their stored bytes, which the state holds anyway: parsed, they would take more than the pods that they list.
+/// The kinds that are cached as their stored bytes, which the state holds anyway: parsed, they
+/// would take more than the pods that they list.
 static UNPARSED: &[&Kind] = &[
     &api_kinds::core::endpoints::ENDPOINTS,
     &api_kinds::networking::endpoint_slice::ENDPOINT_SLICE,
@@ -62,8 +63,8 @@ pub(super) fn is_unparsed(kind: &Kind) -> bool {
     UNPARSED.iter().any(|cached| cached.is(kind))
 }
 
-/// An object without its template of pods; `None` for a kind without one. A template is most of a workload, and only the
-/// workload's own reconciliation reads it.
+/// An object without its template of pods; `None` for a kind without one. A template is most of a
+/// workload, and only the workload's own reconciliation reads it.
 pub(super) fn without_template(kind: &Kind, object: &Value) -> Option<Value> {
     let mut reduced = object.clone();
     let object = &mut reduced;
@@ -91,8 +92,8 @@ pub(super) fn without_template(kind: &Kind, object: &Value) -> Option<Value> {
     Some(reduced)
 }
 
-/// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur elsewhere in it: then its
-/// metadata is cached needlessly.
+/// Whether an object may have owners, finalizers or a deletion timestamp. The words may also occur
+/// elsewhere in it: then its metadata is cached needlessly.
 pub(super) fn has_relevant_metadata(bytes: &[u8]) -> bool {
     static WORDS: LazyLock<[memmem::Finder<'static>; 3]> = LazyLock::new(|| {
         ["\"ownerReferences\"", "\"finalizers\"", "\"deletionTimestamp\""].map(memmem::Finder::new)

@@ -1,4 +1,5 @@
-//! The decoding of a stored object into what the view caches of it. It changes nothing, so a panic leaves the view whole.
+//! The decoding of a stored object into what the view caches of it. It changes nothing, so a panic
+//! leaves the view whole.
 
 use std::sync::Arc;
 

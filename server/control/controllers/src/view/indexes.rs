@@ -38,7 +38,8 @@ pub enum Index {
     PodsOfGroup(Key),
     /// The PersistentVolumes whose `claimRef` names a claim.
     VolumesOfClaim(Key),
-    /// The PersistentVolumes whose path leads into another volume's provisioned folder, by that folder's name.
+    /// The PersistentVolumes whose path leads into another volume's provisioned folder, by that
+    /// folder's name.
     VolumesInFolder(String),
     /// The PersistentVolumes of a StorageClass that have no `claimRef`.
     UnclaimedVolumes(String),
@@ -60,7 +61,8 @@ pub enum Index {
     PodsLackingClaims(String),
     /// The HorizontalPodAutoscalers of the built-in workloads with a name.
     AutoscalersOfWorkload(Key),
-    /// The other HorizontalPodAutoscalers of a namespace. The view does not have the selectors of their targets.
+    /// The other HorizontalPodAutoscalers of a namespace. The view does not have the selectors of
+    /// their targets.
     AutoscalersOfCustomKinds(String),
     /// The EndpointSlices that name a Service and have no owner.
     OrphanSlices(Key),
@@ -83,7 +85,8 @@ pub enum Index {
     },
     /// The pods that have succeeded or failed, and are not being deleted.
     FinishedPods,
-    /// The pods of a node that ask for a failover, and that still wait for the node: to end, or to be removed.
+    /// The pods of a node that ask for a failover, and that still wait for the node: to end, or to
+    /// be removed.
     FailoverPods(String),
 }
 

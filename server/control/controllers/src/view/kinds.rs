@@ -71,7 +71,8 @@ impl Kinds {
         }
     }
 
-    /// Forgets the keys of a custom kind. Its name stays: owners of that kind are then gone, and not unknown.
+    /// Forgets the keys of a custom kind. Its name stays: owners of that kind are then gone, and
+    /// not unknown.
     pub(super) fn remove(&mut self, kind: &Kind) {
         self.by_prefix.remove(&kind.key_prefix());
     }

@@ -1,6 +1,8 @@
-//! The controllers' view of the cluster: a cache of the objects that they read, with indexes, updated by events.
+//! The controllers' view of the cluster: a cache of the objects that they read, with indexes,
+//! updated by events.
 //!
-//! As the informers and listers of client-go. An update costs as much as what changed; no lookup scans all objects.
+//! As the informers and listers of client-go. An update costs as much as what changed; no lookup
+//! scans all objects.
 
 mod cached_kinds;
 mod decoded;
@@ -55,7 +57,8 @@ pub enum OwnerLookup {
     Alive(ObjectRef, Arc<Meta>),
     /// The owner does not exist, or its name belongs to another object now.
     Gone,
-    /// It cannot be looked up: the kind is unknown, or a cluster-wide object refers to an owner in a namespace.
+    /// It cannot be looked up: the kind is unknown, or a cluster-wide object refers to an owner in
+    /// a namespace.
     Unknown,
 }
 
@@ -63,7 +66,8 @@ pub enum OwnerLookup {
 #[derive(Default)]
 pub struct View {
     revision: Revision,
-    /// The state at that revision or a little later, for objects that are read too rarely to be cached.
+    /// The state at that revision or a little later, for objects that are read too rarely to be
+    /// cached.
     snapshot: Snapshot,
     /// The cluster's CA certificate, PEM, for the ConfigMaps `kube-root-ca.crt`.
     pub ca_pem: String,
@@ -77,7 +81,8 @@ pub struct View {
     pub deployments: BTreeMap<Key, Arc<Deployment>>,
     /// CustomResourceDefinitions without their schemas, by name.
     pub definitions: BTreeMap<String, Arc<Crd>>,
-    /// Complete objects of the kinds with few objects: namespaces, nodes, services, leases … Workloads lack their templates.
+    /// Complete objects of the kinds with few objects: namespaces, nodes, services, leases …
+    /// Workloads lack their templates.
     pub whole: BTreeMap<ObjectRef, Arc<Value>>,
     /// Those workloads with their templates.
     with_templates: BTreeMap<ObjectRef, Arc<LazyObject>>,
@@ -85,8 +90,9 @@ pub struct View {
     pub nodes: BTreeMap<String, Node>,
     /// What the pods of DaemonSets require of nodes.
     pub daemons: BTreeMap<Key, Daemon>,
-    /// Metadata of the objects that concern a controller, but for pods. Of ConfigMaps, Secrets and other kinds that can have very
-    /// many objects, only those with owners, finalizers or a deletion timestamp.
+    /// Metadata of the objects that concern a controller, but for pods. Of ConfigMaps, Secrets and
+    /// other kinds that can have very many objects, only those with owners, finalizers or a
+    /// deletion timestamp.
     metas: BTreeMap<ObjectRef, Arc<Meta>>,
     /// Endpoints and EndpointSlices, as they are stored.
     unparsed: BTreeMap<ObjectRef, Arc<Entry>>,
@@ -98,7 +104,8 @@ pub struct View {
     indexes: Indexes,
     /// The names of the objects that have a selector.
     selectors: BTreeMap<KindId, SelectorIndex<Text>>,
-    /// By the UID of an owner. Pods stand here themselves: a workload reads all of its own for each decision.
+    /// By the UID of an owner. Pods stand here themselves: a workload reads all of its own for each
+    /// decision.
     dependents: Groups<String, ObjectRef, Option<Arc<Pod>>>,
 }
 
@@ -173,7 +180,8 @@ impl View {
         self.revision < self.snapshot.revision()
     }
 
-    /// Reports that all events up to a revision have been applied; the snapshot includes that revision.
+    /// Reports that all events up to a revision have been applied; the snapshot includes that
+    /// revision.
     pub fn advance(&mut self, revision: Revision, snapshot: Snapshot) {
         self.revision = self.revision.max(revision);
         self.snapshot = snapshot;
@@ -233,12 +241,14 @@ impl View {
         [old, None]
     }
 
-    /// Whether an event may add a kind. It must be applied before the events of that kind's objects.
+    /// Whether an event may add a kind. It must be applied before the events of that kind's
+    /// objects.
     pub fn defines_kind(event: &Event) -> bool {
         event.entry.key.starts_with(b"/registry/apiextensions.k8s.io/")
     }
 
-    /// Forgets a custom kind, and the objects that a forced deletion has left: no request reaches them.
+    /// Forgets a custom kind, and the objects that a forced deletion has left: no request reaches
+    /// them.
     fn undefine(&mut self, name: &str) {
         let Some(kind) =
             self.definitions.remove(name).and_then(|definition| definition.storage_kind())
@@ -282,7 +292,8 @@ impl View {
         pods
     }
 
-    /// A pod changes several times before it runs, and mostly stays in its places: it is replaced there.
+    /// A pod changes several times before it runs, and mostly stays in its places: it is replaced
+    /// there.
     fn put_pod(&mut self, object_ref: &ObjectRef, pod: Pod) -> OldAndNewPod {
         self.unreadable.remove(object_ref);
         let key = &object_ref.1;
@@ -333,7 +344,8 @@ impl View {
         }
     }
 
-    /// Whether an object, or one that it controls, could not be decoded. A controller would take it for missing or empty.
+    /// Whether an object, or one that it controls, could not be decoded. A controller would take it
+    /// for missing or empty.
     pub fn is_incomplete(&self, kind: &'static Kind, key: &Key) -> bool {
         if self.unreadable.is_empty() {
             return false;
@@ -475,7 +487,8 @@ impl View {
                 .is_some_and(|meta| meta.deleting)
     }
 
-    /// Whether the masters have lost a pod's node. The pod's own condition says so only after the grace period.
+    /// Whether the masters have lost a pod's node. The pod's own condition says so only after the
+    /// grace period.
     pub fn is_unreachable(&self, pod: &Pod) -> bool {
         self.body::<api_types::core::Node>(&Key::new("", &*pod.node))
             .is_some_and(NodeExt::is_unreachable)
@@ -491,7 +504,8 @@ impl View {
         self.snapshot.get(kind.key(&key.namespace, &key.name).as_bytes())
     }
 
-    /// The stored objects of any kind in a namespace, or in all when `namespace` is empty: from the state, not parsed.
+    /// The stored objects of any kind in a namespace, or in all when `namespace` is empty: from the
+    /// state, not parsed.
     pub fn entries(
         &self,
         kind: &Kind,
@@ -507,7 +521,8 @@ impl View {
         self.dependents.get(uid).map(|(object_ref, _)| object_ref)
     }
 
-    /// The objects with an owner of a kind that is not stored here. It looks at one dependent of each owner.
+    /// The objects with an owner of a kind that is not stored here. It looks at one dependent of
+    /// each owner.
     pub(crate) fn dependents_of_unknown_kinds(&self) -> BTreeSet<&ObjectRef> {
         let of_unknown = self.dependents.iter().filter(|(uid, dependents)| {
             let first = dependents.keys().next().and_then(|first| self.meta_of(first));
@@ -518,7 +533,8 @@ impl View {
         of_unknown.flat_map(|(_, dependents)| dependents.keys()).collect()
     }
 
-    /// All stored objects of a namespace, read from the state: an index is not worth it for the deletion of namespaces.
+    /// All stored objects of a namespace, read from the state: an index is not worth it for the
+    /// deletion of namespaces.
     pub fn in_namespace(&self, namespace: &str) -> impl Iterator<Item = (ObjectRef, Arc<Entry>)> {
         let kinds = self.kinds.all().filter(|kind| kind.namespaced());
         kinds.flat_map(|kind| {

@@ -12,7 +12,8 @@ use crate::objects::Meta;
 use crate::{Change, Key};
 
 impl View {
-    /// At most `max` objects after `after`, each as a change: those that are cached, and then the Events.
+    /// At most `max` objects after `after`, each as a change: those that are cached, and then the
+    /// Events.
     pub fn page(&self, after: Option<&ObjectRef>, max: usize) -> Vec<(ObjectRef, Change)> {
         if let Some((_, event)) = after.filter(|(id, _)| *id == id_of(&EVENT)) {
             return self.page_of_events(Some(&EVENT.key(&event.namespace, &event.name)), max);

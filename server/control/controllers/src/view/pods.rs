@@ -1,4 +1,5 @@
-//! The view's pods. There are more of them than of anything else, so those of one template share what they have alike.
+//! The view's pods. There are more of them than of anything else, so those of one template share
+//! what they have alike.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
@@ -69,7 +70,8 @@ impl Pods {
         pods
     }
 
-    /// The same in any order. Where each pod has a label of its own, sorting takes longer than finding them.
+    /// The same in any order. Where each pod has a label of its own, sorting takes longer than
+    /// finding them.
     pub fn matching_unsorted(&self, namespace: &str, selector: &Selector) -> Vec<&Pod> {
         let indexes = self
             .namespaces

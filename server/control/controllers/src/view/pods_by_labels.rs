@@ -1,4 +1,5 @@
-//! Pods of one namespace by their labels. Those with equal labels form a group, which is indexed and matched once.
+//! Pods of one namespace by their labels. Those with equal labels form a group, which is indexed
+//! and matched once.
 
 use std::sync::Arc;
 

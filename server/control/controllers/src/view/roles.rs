@@ -1,6 +1,8 @@
-//! The index of role aggregation: the selectors of the ClusterRoles that aggregate, and the roles that they select.
+//! The index of role aggregation: the selectors of the ClusterRoles that aggregate, and the roles
+//! that they select.
 //!
-//! ClusterRoles are not cached. An index by label would take memory for every role, so a new selector scans them once instead.
+//! ClusterRoles are not cached. An index by label would take memory for every role, so a new
+//! selector scans them once instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,8 +72,8 @@ fn read_selectors(entry: &Entry) -> Option<Vec<Selector>> {
 }
 
 impl View {
-    /// The roles that may be selected. While the index is behind the state, these are all: it could lack the successor of a role
-    /// that is gone, whose rules would then be missing for a moment.
+    /// The roles that may be selected. While the index is behind the state, these are all: it could
+    /// lack the successor of a role that is gone, whose rules would then be missing for a moment.
     pub(crate) fn selectable_roles(&self) -> Vec<Key> {
         match &self.roles.selected {
             Some(selected) if !self.is_behind() => selected.iter().cloned().collect(),
@@ -79,7 +81,8 @@ impl View {
         }
     }
 
-    /// Scans the snapshot if the selectors have changed. Events that it includes already are applied later, to the same effect.
+    /// Scans the snapshot if the selectors have changed. Events that it includes already are
+    /// applied later, to the same effect.
     pub(super) fn index_selected_roles(&mut self) {
         if self.roles.selected.is_none() {
             let is_selected =

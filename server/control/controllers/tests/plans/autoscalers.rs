@@ -47,7 +47,8 @@ impl Autoscaler {
         all
     }
 
-    /// Runs a cycle after some seconds, in which only paths that contain `served` are answered. Returns the new size.
+    /// Runs a cycle after some seconds, in which only paths that contain `served` are answered.
+    /// Returns the new size.
     fn cycle(&mut self, after_s: i64, served: &str, values: &[&str]) -> i64 {
         let (view, key) = (view(&self.objects()), Key::new("n", "web"));
         self.now.steady_us += after_s * 1_000_000;

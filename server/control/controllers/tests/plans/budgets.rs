@@ -21,7 +21,8 @@ fn owner(kind: &str, name: &str) -> Value {
     json!([{"apiVersion": "apps/v1", "kind": kind, "name": name, "uid": name, "controller": true}])
 }
 
-/// A pod of a ReplicaSet that is named like it up to the number. One with `?` is not ready, one with `!` is being deleted.
+/// A pod of a ReplicaSet that is named like it up to the number. One with `?` is not ready, one
+/// with `!` is being deleted.
 fn pod(text: &str) -> (String, Value) {
     let name = text.trim_end_matches(['?', '!']);
     let ready = if text.ends_with('?') { "False" } else { "True" };

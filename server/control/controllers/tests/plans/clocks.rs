@@ -1,4 +1,5 @@
-//! Node lifecycle and taint eviction while wall clocks jump: durations are measured by the steady clock.
+//! Node lifecycle and taint eviction while wall clocks jump: durations are measured by the steady
+//! clock.
 
 #![allow(missing_docs)]
 
@@ -33,7 +34,8 @@ impl Manager {
         self.driver.apply(key, object);
     }
 
-    /// The intents of a controller, some seconds after the start of the epoch. They are not carried out.
+    /// The intents of a controller, some seconds after the start of the epoch. They are not carried
+    /// out.
     fn plan(&mut self, controller: &str, at_s: i64) -> Vec<Intent> {
         let moment = Moment {
             wall_us: (START_S + self.jumped_s + at_s) * SECOND_US,

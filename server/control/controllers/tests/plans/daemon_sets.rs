@@ -56,8 +56,9 @@ fn node(text: &str) -> (String, Value) {
     (format!("core/nodes/{name}"), object)
 }
 
-/// `1a` is the pod of image a on node 1, which serves. One with `?` does not, one with `x` has failed, one with `.` has succeeded,
-/// one with `!` is being deleted, one with `-` is not bound yet.
+/// `1a` is the pod of image a on node 1, which serves. One with `?` does not, one with `x` has
+/// failed, one with `.` has succeeded, one with `!` is being deleted, one with `-` is not bound
+/// yet.
 fn pod(text: &str) -> (String, Value) {
     let (name, node, image) = (format!("p{text}"), format!("n{}", &text[..1]), &text[1..2]);
     let (phase, ready) = match &text[2..] {

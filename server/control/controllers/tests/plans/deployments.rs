@@ -1,4 +1,5 @@
-//! Deployments: what a new ReplicaSet begins with, what becomes of those that are there, and how they are told apart.
+//! Deployments: what a new ReplicaSet begins with, what becomes of those that are there, and how
+//! they are told apart.
 
 use api_json::{Value, json};
 use server_controllers::Intent;

@@ -5,7 +5,8 @@ use server_controllers::Intent;
 
 use super::{plans, view};
 
-/// An object with its owners. One that is marked with `!` waits for its dependents, one with `~` leaves them behind.
+/// An object with its owners. One that is marked with `!` waits for its dependents, one with `~`
+/// leaves them behind.
 fn object(kind: &str, namespace: &str, name: &str, owners: &[Value]) -> (String, Value) {
     let plain = name.trim_end_matches(['!', '~']);
     let mut metadata = json!({"name": plain, "uid": plain, "ownerReferences": owners});

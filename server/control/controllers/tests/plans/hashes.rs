@@ -1,11 +1,13 @@
-//! The names that follow from a template. A build that draws other names would disagree with what clusters have stored.
+//! The names that follow from a template. A build that draws other names would disagree with what
+//! clusters have stored.
 
 use api_json::{Value, json};
 use server_controllers::Intent;
 
 use super::{plans, view};
 
-/// The name and body of what a controller creates first for a workload. The template's fields are in no sorted order.
+/// The name and body of what a controller creates first for a workload. The template's fields are
+/// in no sorted order.
 fn created(kind: &str, collisions: i64) -> (String, Value) {
     let template = json!({
         "metadata": {"labels": {"tier": "b", "app": "d"}},

@@ -1,4 +1,5 @@
-//! A namespace that is being deleted: in which order its content goes, and what is said of what stays.
+//! A namespace that is being deleted: in which order its content goes, and what is said of what
+//! stays.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! StatefulSets: in which order pods come and go, what they are made of, and whose their claims are.
+//! StatefulSets: in which order pods come and go, what they are made of, and whose their claims
+//! are.
 
 use api_json::{Value, json};
 use server_controllers::{Intent, Key, Now};
@@ -44,8 +45,8 @@ fn revision(image: &str, number: i64) -> (String, Value) {
     (format!("apps/controllerrevisions/n/{name}"), object)
 }
 
-/// `0a` is the pod of ordinal 0 and image a, which serves. One with `?` does not, one with `x` has failed, one with `!` is being
-/// deleted.
+/// `0a` is the pod of ordinal 0 and image a, which serves. One with `?` does not, one with `x` has
+/// failed, one with `!` is being deleted.
 fn pod(text: &str) -> (String, Value) {
     let at = text.find(|c: char| !c.is_ascii_digit()).unwrap();
     let (name, image) = (format!("s-{}", &text[..at]), &text[at..=at]);
@@ -249,7 +250,8 @@ fn a_pod_has_a_name_an_index_and_its_claims() {
 
 #[test]
 fn a_claim_belongs_to_whom_it_goes_with() {
-    // Whose the claims of a pod that stays and of one that goes are to be; `None` when they are as they should be.
+    // Whose the claims of a pod that stays and of one that goes are to be; `None` when they are as
+    // they should be.
     let check = |deleted: &str, scaled: &str, owner: &str, expected: [Option<&[&str]>; 2]| {
         let spec = json!({
             "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {}}],

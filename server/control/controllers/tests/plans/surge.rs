@@ -1,4 +1,5 @@
-//! The limits of a Deployment's rolling update while pods are being created: these count before the view includes them.
+//! The limits of a Deployment's rolling update while pods are being created: these count before the
+//! view includes them.
 
 #![allow(missing_docs)]
 
@@ -69,8 +70,8 @@ fn resized(pending: &PendingPlan, name: &str) -> Option<i64> {
     })
 }
 
-/// Four pods of version 1 are ready. Two of version 2 are being created, by the returned plan; since then version 2 was
-/// scaled to 0, and version 3 is to grow.
+/// Four pods of version 1 are ready. Two of version 2 are being created, by the returned plan;
+/// since then version 2 was scaled to 0, and version 3 is to grow.
 fn rolled_twice() -> (RunnerDriver, PendingPlan) {
     let mut driver = RunnerDriver::new();
     driver.apply("apps/replicasets/default/s1", &set(1, 4));

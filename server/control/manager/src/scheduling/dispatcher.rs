@@ -51,7 +51,8 @@ impl Dispatcher {
         self.complete(Completion::PodsSettled(bindings.len() + failures.len()));
     }
 
-    /// Does the work for one decision. The scheduler waits for its outcome, and gets this one after a panic.
+    /// Does the work for one decision. The scheduler waits for its outcome, and gets this one after
+    /// a panic.
     async fn contained(
         &self,
         work: impl Future<Output = ()>,

@@ -123,7 +123,8 @@ async fn filter_and_prioritize(
     Ok(ExtenderResult::Nodes { scores, rejected })
 }
 
-/// The protocol's scores end at 10, but kube-scheduler takes more and extenders send more. This keeps the sums from overflowing.
+/// The protocol's scores end at 10, but kube-scheduler takes more and extenders send more. This
+/// keeps the sums from overflowing.
 const SCORE_LIMIT: i64 = 1000;
 
 async fn process_preemption(

@@ -1,4 +1,5 @@
-//! The cleaner of certificate requests. Approver and signer need real keys: `tests/e2e/tests/kubernetes/admission.rs`.
+//! The cleaner of certificate requests. Approver and signer need real keys:
+//! `tests/e2e/tests/kubernetes/admission.rs`.
 
 use api_json::json;
 

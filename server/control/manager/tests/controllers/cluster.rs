@@ -1,4 +1,5 @@
-//! A control plane on tokio's paused clock, which moves only when every task waits: a sleep ends when all work is done.
+//! A control plane on tokio's paused clock, which moves only when every task waits: a sleep ends
+//! when all work is done.
 
 use std::cell::RefCell;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ fn now_us() -> i64 {
 
 impl Runtime for VirtualTime {
     fn spawn(&self, future: BoxFuture<'static, ()>) {
-        // Requests take time, so that controllers that never come to rest fail a test and do not hang it.
+        // Requests take time, so that controllers that never come to rest fail a test and do not
+        // hang it.
         tokio::spawn(async {
             tokio::time::sleep(Duration::from_millis(5)).await;
             future.await;
@@ -79,7 +81,8 @@ pub(crate) enum Role {
     CutOff,
 }
 
-/// Objects are named `plural/name`. They live in the namespace `test`, Leases are those of nodes, and `widgets` are those of `example.com`.
+/// Objects are named `plural/name`. They live in the namespace `test`, Leases are those of nodes,
+/// and `widgets` are those of `example.com`.
 pub(crate) struct Cluster {
     runtime: tokio::runtime::Runtime,
     options: Options,

@@ -1,4 +1,5 @@
-//! The manager over the real API and a store of one process, in virtual time. The tests play users, kubelets and drivers.
+//! The manager over the real API and a store of one process, in virtual time. The tests play users,
+//! kubelets and drivers.
 
 mod aggregated;
 mod attachments;

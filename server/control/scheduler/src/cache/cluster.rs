@@ -32,7 +32,8 @@ pub struct Cluster {
     nodes: Vec<NodeInfo>,
     vacant: Vec<NodeIndex>,
     by_name: HashMap<Text, NodeIndex>,
-    /// The existing nodes by the hash of their names, so that any stretch is a fair sample of the zones.
+    /// The existing nodes by the hash of their names, so that any stretch is a fair sample of the
+    /// zones.
     order: Vec<NodeIndex>,
     pods: HashMap<PodKey, (Arc<Pod>, NodeIndex)>,
     nominations: HashMap<PodKey, NodeIndex>,
@@ -69,7 +70,8 @@ impl Cluster {
         self.nodes.len()
     }
 
-    /// A number below `bound` that depends on nothing but the seed, the pod and the failures so far.
+    /// A number below `bound` that depends on nothing but the seed, the pod and the failures so
+    /// far.
     pub fn draw(&self, pod: &Pod, bound: usize) -> usize {
         xxh3_64_with_seed(&pod.key, self.seed ^ self.retries) as usize % bound.max(1)
     }

@@ -1,7 +1,8 @@
-//! Inverted indexes between labels and selectors, one for each direction. The controllers use them too.
+//! Inverted indexes between labels and selectors, one for each direction. The controllers use them
+//! too.
 //!
-//! They hold hashes, so an entry is small whatever a label's length. They return candidates: every match, and a few others, which
-//! the caller filters with the selector.
+//! They hold hashes, so an entry is small whatever a label's length. They return candidates: every
+//! match, and a few others, which the caller filters with the selector.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -11,10 +12,12 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use super::MultiMap;
 
-/// A requirement with more values counts as one for any value, which bounds the entries of a selector.
+/// A requirement with more values counts as one for any value, which bounds the entries of a
+/// selector.
 const VALUES_MAX: usize = 4;
 
-/// The values of which a label must have one, where `None` is any. `None` if the label may be absent.
+/// The values of which a label must have one, where `None` is any. `None` if the label may be
+/// absent.
 fn required_values(requirement: &Requirement) -> Option<Vec<Option<&str>>> {
     match &requirement.operator {
         Operator::Equals(value) => Some(vec![Some(value.as_str())]),
@@ -24,7 +27,8 @@ fn required_values(requirement: &Requirement) -> Option<Vec<Option<&str>>> {
     }
 }
 
-/// The hashes of a label's key, its value and the namespace, and the id of a set of labels that has it.
+/// The hashes of a label's key, its value and the namespace, and the id of a set of labels that has
+/// it.
 type Posting = ([u32; 3], u128);
 
 /// Finds the sets of labels that a selector may match.
@@ -50,7 +54,8 @@ impl LabelIndex {
         }
     }
 
-    /// The ids with the rarest label that a selector requires, in one namespace or in all. `None` if it requires no label.
+    /// The ids with the rarest label that a selector requires, in one namespace or in all. `None`
+    /// if it requires no label.
     pub fn candidates(
         &self,
         namespace: Option<&str>,
@@ -84,8 +89,8 @@ fn postings(key: &str, value: Option<&str>, namespace: Option<&str>) -> RangeInc
 
 /// Finds the selectors that may match a set of labels. `V` names a selector's owner.
 ///
-/// A selector is listed under one of its requirements: the one with the fewest selectors so far. So a label that many
-/// selectors share, like `app.kubernetes.io/component`, leads to few of them.
+/// A selector is listed under one of its requirements: the one with the fewest selectors so far. So
+/// a label that many selectors share, like `app.kubernetes.io/component`, leads to few of them.
 pub struct SelectorIndex<V>(MultiMap<u64, V>);
 
 impl<V> Default for SelectorIndex<V> {
@@ -122,7 +127,8 @@ impl<V: Clone + Ord> SelectorIndex<V> {
         }
     }
 
-    /// The owners that are listed under one of these labels, and those whose selector requires no label.
+    /// The owners that are listed under one of these labels, and those whose selector requires no
+    /// label.
     pub fn candidates<'a>(
         &self,
         namespace: &str,

@@ -1,4 +1,5 @@
-//! The objects other than pods and nodes that plugins read. Those without an index are parsed when a plugin first asks.
+//! The objects other than pods and nodes that plugins read. Those without an index are parsed when
+//! a plugin first asks.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! Where the pods of each class are. Affinity and spreading match a selector once a class, not once a pod.
+//! Where the pods of each class are. Affinity and spreading match a selector once a class, not once
+//! a pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -16,7 +16,8 @@ use crate::model::{Pod, PodClass};
 const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
 const KIND: &str = "KubeSchedulerConfiguration";
 
-/// Fields about kube-scheduler's own process and connection. They are accepted, and mean nothing inside a master.
+/// Fields about kube-scheduler's own process and connection. They are accepted, and mean nothing
+/// inside a master.
 const IGNORED: [&str; 6] = [
     "parallelism",
     "leaderElection",

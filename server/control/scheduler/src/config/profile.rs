@@ -1,4 +1,5 @@
-//! The configuration of a profile: which plugins run at which extension points, with which weights and arguments.
+//! The configuration of a profile: which plugins run at which extension points, with which weights
+//! and arguments.
 
 use std::collections::BTreeMap;
 
@@ -96,7 +97,8 @@ impl Document {
         super::unique("pluginConfig.name", self.plugin_config.iter().map(|config| &config.name))
     }
 
-    /// The weight of a plugin at a point; `None` when it does not run there. The point goes before `multiPoint`.
+    /// The weight of a plugin at a point; `None` when it does not run there. The point goes before
+    /// `multiPoint`.
     fn weight(&self, row: &Registration, point: &str) -> Option<i64> {
         row.points.contains(&point).then_some(())?;
         for selection in

@@ -1,4 +1,5 @@
-//! The search for devices on one node: depth first over requests, alternatives and devices, with backtracking.
+//! The search for devices on one node: depth first over requests, alternatives and devices, with
+//! backtracking.
 
 use api_kinds::pod::tolerations::AnyToleration;
 use api_types::View;
@@ -12,12 +13,14 @@ use super::requests::{Alternative, UnallocatedClaim};
 use crate::cache::Objects;
 use crate::model::Node;
 
-/// The most devices that one search tries. It stands in for kube-scheduler's `filterTimeout`, and needs no clock.
+/// The most devices that one search tries. It stands in for kube-scheduler's `filterTimeout`, and
+/// needs no clock.
 const STEPS_MAX: usize = 20_000;
 /// The most results that the API takes for one claim.
 const RESULTS_MAX: usize = 32;
 
-/// The most devices of one pod. The search recurses for each, and a shareable device can be taken any number of times.
+/// The most devices of one pod. The search recurses for each, and a shareable device can be taken
+/// any number of times.
 const DEVICES_MAX: usize = 512;
 
 /// The claims of a pod with their allocations.

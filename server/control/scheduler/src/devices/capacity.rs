@@ -9,7 +9,8 @@ use api_types::resource::{CapacityRequestPolicy, Device, ExactDeviceRequest};
 /// Amounts by the name of a capacity.
 pub type Amounts<'a> = BTreeMap<&'a str, Quantity>;
 
-/// What a request takes of each capacity; `None` when the device could not serve it even if it were unused.
+/// What a request takes of each capacity; `None` when the device could not serve it even if it were
+/// unused.
 pub fn consumed<'a>(request: &ExactDeviceRequest, device: &'a Device) -> Option<Amounts<'a>> {
     let requests = request.capacity().requests();
     if requests.keys().any(|name| !device.capacity().contains_key(name)) {

@@ -1,4 +1,5 @@
-//! Extended resources that a DeviceClass provides: the scheduler makes a claim for the containers' requests (KEP-5004).
+//! Extended resources that a DeviceClass provides: the scheduler makes a claim for the containers'
+//! requests (KEP-5004).
 
 use std::cmp::Reverse;
 
@@ -30,7 +31,8 @@ pub struct ExtendedClaim {
     pub pod_status: PodExtendedResourceClaimStatus,
 }
 
-/// The name of a pod's claim. It is derived, so that a new leader finds the claim of an unfinished attempt.
+/// The name of a pod's claim. It is derived, so that a new leader finds the claim of an unfinished
+/// attempt.
 pub fn claim_name(pod: &Pod) -> String {
     let stem = pod.name.get(..POD_NAME_BYTES_MAX).unwrap_or(&pod.name).trim_end_matches('.');
     format!("{stem}-extended-resources-{}", pod.uid.get(..8).unwrap_or(&pod.uid))
@@ -45,7 +47,8 @@ pub fn claim_for(pod: &Pod, node: &Node, objects: &Objects) -> Option<ExtendedCl
         else {
             continue;
         };
-        // Backwards: an init container borrows the devices of containers that start after it has ended.
+        // Backwards: an init container borrows the devices of containers that start after it has
+        // ended.
         let mut later: Vec<(String, i64)> = Vec::new();
         for (position, container) in pod.class.containers.iter().enumerate().rev() {
             let mut map = |name: &str| {

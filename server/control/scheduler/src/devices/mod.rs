@@ -1,4 +1,5 @@
-//! Dynamic resource allocation with structured parameters (KEP-4381): finds devices for ResourceClaims.
+//! Dynamic resource allocation with structured parameters (KEP-4381): finds devices for
+//! ResourceClaims.
 
 pub mod allocation;
 pub mod allocator;

@@ -1,5 +1,5 @@
-//! PreBind of DynamicResources: protects a claim, writes its allocation and its consumer, and waits for devices that a driver
-//! must attach first (KEP-5007).
+//! PreBind of DynamicResources: protects a claim, writes its allocation and its consumer, and waits
+//! for devices that a driver must attach first (KEP-5007).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::model::Pod;
 
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
 
-/// Reserves an allocated claim for a pod. With `pod_status` it is the claim for extended resources, which may not exist yet.
+/// Reserves an allocated claim for a pod. With `pod_status` it is the claim for extended resources,
+/// which may not exist yet.
 pub fn reserve(
     claim: ResourceClaim,
     pod: &Arc<Pod>,
@@ -134,7 +135,8 @@ impl ClaimBinding {
         });
         match deallocate(claim, &self.pod).filter(|_| is_overdue) {
             Some(request) => {
-                // An allocation with a timestamp is one that was stored: without it, the attempt ends.
+                // An allocation with a timestamp is one that was stored: without it, the attempt
+                // ends.
                 self.wanted = claim.clone();
                 Step::Write(request)
             }

@@ -64,7 +64,8 @@ impl Alternative {
         Ok(Self { name, rank, spec: spec.clone(), class: class.clone(), selectors })
     }
 
-    /// Whether the `requests` of a constraint or a configuration include it. An empty list includes all.
+    /// Whether the `requests` of a constraint or a configuration include it. An empty list includes
+    /// all.
     pub fn is_among(&self, requests: &ListOf<String>) -> bool {
         let parent = self.name.split('/').next();
         requests.is_empty() || requests.iter().any(|name| name == self.name || Some(name) == parent)

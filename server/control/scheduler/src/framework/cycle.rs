@@ -1,7 +1,8 @@
 //! The scheduling cycle of a class: filters and scores nodes for one pod after the other.
 //!
-//! kube-scheduler prepares its plugins for each pod. A [`Cycle`] is prepared once and follows the cluster's journal: counts by
-//! domain are adjusted, and only the nodes whose pods changed are filtered and scored again.
+//! kube-scheduler prepares its plugins for each pod. A [`Cycle`] is prepared once and follows the
+//! cluster's journal: counts by domain are adjusted, and only the nodes whose pods changed are
+//! filtered and scored again.
 
 use std::sync::Arc;
 
@@ -175,7 +176,8 @@ impl Cycle {
         if let CachedResult::Score(score) = self.cached_results[node] { Some(score) } else { None }
     }
 
-    /// The feasible node with the highest sum of weighted scores and `bonus`; of equal ones the first.
+    /// The feasible node with the highest sum of weighted scores and `bonus`; of equal ones the
+    /// first.
     pub fn best(
         &mut self,
         nodes: &[NodeIndex],
@@ -204,7 +206,8 @@ impl Cycle {
         filters.flat_map(|stage| stage.state.reserve(cluster.node(node), cluster)).collect()
     }
 
-    /// Asks every node why it is not feasible. If none is, the answer serves the class until the cluster changes.
+    /// Asks every node why it is not feasible. If none is, the answer serves the class until the
+    /// cluster changes.
     pub fn diagnose(&mut self, pod: &Pod, cluster: &Cluster) -> Arc<Diagnosis> {
         if let Some(known) = &self.diagnosis {
             return known.clone();
@@ -235,7 +238,8 @@ impl Cycle {
         found
     }
 
-    /// A pod must fit with the nominated pods and without them: they take room, but may never come to satisfy an affinity.
+    /// A pod must fit with the nominated pods and without them: they take room, but may never come
+    /// to satisfy an affinity.
     fn rejection(&mut self, pod: &Pod, info: &NodeInfo, cluster: &Cluster) -> Option<Rejected> {
         self.rejection_with_nominated_pods(pod, info, cluster)
             .or_else(|| self.first_rejection(info, cluster))

@@ -1,4 +1,5 @@
-//! Why no node can take a pod: the message of `FailedScheduling`, in the form of kube-scheduler's `FitError`.
+//! Why no node can take a pod: the message of `FailedScheduling`, in the form of kube-scheduler's
+//! `FitError`.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
 //! The interface of plugins, with kube-scheduler's extension points.
 //!
-//! A [`Plugin`] lives as long as its profile; its PreFilter makes a [`PluginState`] for each class of pods.
+//! A [`Plugin`] lives as long as its profile; its PreFilter makes a [`PluginState`] for each class
+//! of pods.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -31,7 +32,8 @@ pub type PreFilterResult = Result<Option<Box<dyn PluginState>>, String>;
 
 /// A configured plugin.
 pub trait Plugin: Send + Sync {
-    /// PreEnqueue: whether the pod may be tried. One that may not waits for a queueing hint, and gets no event.
+    /// PreEnqueue: whether the pod may be tried. One that may not waits for a queueing hint, and
+    /// gets no event.
     fn pre_enqueue(&self, _pod: &Pod, _cluster: &Cluster) -> bool {
         true
     }
@@ -52,7 +54,8 @@ pub trait Plugin: Send + Sync {
         None
     }
 
-    /// The queueing hint: whether an event may help pods that this plugin has rejected. A new node needs no hint.
+    /// The queueing hint: whether an event may help pods that this plugin has rejected. A new node
+    /// needs no hint.
     fn queueing_hint(&self, _class: &PodClass, _event: ClusterEvent<'_>) -> bool {
         false
     }
@@ -75,7 +78,8 @@ pub trait PluginState: Send {
         Scope::Node
     }
 
-    /// Whether its filter has met an error on a node. The pod then goes to none, not even to one that passed before.
+    /// Whether its filter has met an error on a node. The pod then goes to none, not even to one
+    /// that passed before.
     fn has_failed(&self) -> bool {
         false
     }
@@ -100,7 +104,8 @@ pub trait PluginState: Send {
         0
     }
 
-    /// Score with NormalizeScore: a score for each feasible node, relative to the others; none when all are equal.
+    /// Score with NormalizeScore: a score for each feasible node, relative to the others; none when
+    /// all are equal.
     fn normalize_score(&self, _nodes: &[NodeIndex], _cluster: &Cluster) -> Vec<i64> {
         Vec::new()
     }

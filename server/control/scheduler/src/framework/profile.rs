@@ -44,7 +44,8 @@ impl Profile {
         self.plugins.iter().position(is_meant).map(|position| PluginSet::default().with(position))
     }
 
-    /// At how many feasible nodes the search stops: half of a small cluster, a tenth of 5,000 nodes, a twentieth at least.
+    /// At how many feasible nodes the search stops: half of a small cluster, a tenth of 5,000
+    /// nodes, a twentieth at least.
     pub fn sample_size(&self, nodes: usize) -> usize {
         let percentage = if self.percentage > 0 {
             self.percentage

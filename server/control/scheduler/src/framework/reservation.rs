@@ -1,4 +1,5 @@
-//! Reserve and PreBind: the volumes and devices that a pod takes, and the writes that make them its own.
+//! Reserve and PreBind: the volumes and devices that a pod takes, and the writes that make them its
+//! own.
 
 use std::time::Duration;
 

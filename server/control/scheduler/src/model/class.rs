@@ -51,7 +51,8 @@ pub struct PodClass {
     /// `status.resourceClaimStatuses`
     pub generated_claims: Vec<PodResourceClaimStatus>,
     pub is_user_namespace_on_host_network: bool,
-    /// Set when the pods could not be decoded. The class then has their namespace and scheduler only, and gets no node.
+    /// Set when the pods could not be decoded. The class then has their namespace and scheduler
+    /// only, and gets no node.
     pub decoding_panic: Option<Panic>,
 }
 

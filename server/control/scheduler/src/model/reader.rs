@@ -1,5 +1,6 @@
-//! Reads stored pods with little work: one pass finds the fields that matter as raw JSON, and their hash finds the class.
-//! Only the first pod of a class is decoded. A field that a plugin reads must be listed here.
+//! Reads stored pods with little work: one pass finds the fields that matter as raw JSON, and their
+//! hash finds the class. Only the first pod of a class is decoded. A field that a plugin reads must
+//! be listed here.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -17,7 +18,8 @@ use super::{ClassId, Pod, PodClass};
 
 type Raw<'a> = Option<&'a RawValue>;
 
-/// Declares a part of a pod: the `raw` and `nested` fields make the class, the `own` strings do not.
+/// Declares a part of a pod: the `raw` and `nested` fields make the class, the `own` strings do
+/// not.
 macro_rules! part {
     ($name:ident { raw: [$($raw:ident),*] $(, own: [$($own:ident),*])? $(, nested: {$($field:ident: $type:ty),*})? }) => {
         #[derive(Default, Deserialize, Serialize)]
@@ -73,7 +75,8 @@ fn word(raw: Raw<'_>) -> &str {
 }
 
 impl PodJson<'_> {
-    /// Drops the items that differ among the pods of a template and do not matter, as the token's volume with its random name.
+    /// Drops the items that differ among the pods of a template and do not matter, as the token's
+    /// volume with its random name.
     fn drop_irrelevant(&mut self) {
         self.spec.volumes.retain(|volume| {
             let disk = volume
@@ -117,7 +120,8 @@ impl PodReader {
         }
     }
 
-    /// `None` for a pod that is plainly of no concern: it has finished, or waits for another scheduler.
+    /// `None` for a pod that is plainly of no concern: it has finished, or waits for another
+    /// scheduler.
     pub fn read(&mut self, entry: &Entry) -> Option<Pod> {
         let value = entry.value_without_managed_fields();
         self.marks.iter().find_map(|mark| mark.find(&value))?;

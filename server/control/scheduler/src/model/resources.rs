@@ -8,7 +8,8 @@ use api_kinds::pod::requests::{self, Options, ResourceList, Statuses, pod_reques
 use api_types::core::Pod;
 use api_types::quantity::Quantity;
 
-/// What scores assume for a container without requests, as in kube-scheduler: such pods must not pile up on one node.
+/// What scores assume for a container without requests, as in kube-scheduler: such pods must not
+/// pile up on one node.
 static DEFAULT_REQUESTS: LazyLock<requests::Resources> = LazyLock::new(|| {
     [("cpu", Quantity::from_milli(100)), ("memory", Quantity::from_value(200 << 20))]
         .into_iter()
@@ -39,7 +40,8 @@ impl Resources {
         Self::of_pod(pod, None)
     }
 
-    /// The request of a pod for scores: a container that requests no CPU or no memory counts with a default.
+    /// The request of a pod for scores: a container that requests no CPU or no memory counts with a
+    /// default.
     pub fn non_zero_requested_by(pod: &Pod) -> Self {
         Self::of_pod(pod, Some(&DEFAULT_REQUESTS))
     }
@@ -91,7 +93,8 @@ impl Resources {
         }
     }
 
-    /// Takes back what was added. False when a sum may have saturated: then all must be added up again.
+    /// Takes back what was added. False when a sum may have saturated: then all must be added up
+    /// again.
     #[must_use]
     pub fn subtract(&mut self, other: &Self) -> bool {
         if self.iter().any(|(_, amount)| amount == i64::MAX) {

@@ -154,7 +154,8 @@ impl SpreadConstraint {
     }
 }
 
-/// The `labelSelector` of a term, with the pod's own values for `matchLabelKeys` and `mismatchLabelKeys` (KEP-3243, KEP-3633).
+/// The `labelSelector` of a term, with the pod's own values for `matchLabelKeys` and
+/// `mismatchLabelKeys` (KEP-3243, KEP-3633).
 fn pod_selector(
     selector: &LabelSelector,
     match_keys: &ListOf<String>,

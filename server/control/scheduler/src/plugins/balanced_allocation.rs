@@ -1,4 +1,5 @@
-//! NodeResourcesBalancedAllocation: prefers the node whose resources the pod leaves more evenly used than they were.
+//! NodeResourcesBalancedAllocation: prefers the node whose resources the pod leaves more evenly
+//! used than they were.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! DefaultBinder: binds through `pods/binding`. The manager sends the request; the row lets a configuration name the plugin.
+//! DefaultBinder: binds through `pods/binding`. The manager sends the request; the row lets a
+//! configuration name the plugin.
 
 use crate::framework::{Plugin, Registration};
 

@@ -1,4 +1,5 @@
-//! DefaultPreemption: evicts pods of lower priority, so that a node can take a pod that fits nowhere.
+//! DefaultPreemption: evicts pods of lower priority, so that a node can take a pod that fits
+//! nowhere.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -43,7 +44,8 @@ fn build(args: &Value) -> Result<Box<dyn Plugin>, String> {
     Ok(Box::new(DefaultPreemption { percentage: percentage as usize, absolute }))
 }
 
-/// The search stops at the larger of these numbers of candidates, if one of them violates no budget.
+/// The search stops at the larger of these numbers of candidates, if one of them violates no
+/// budget.
 struct DefaultPreemption {
     percentage: usize,
     absolute: usize,
@@ -112,7 +114,8 @@ impl DefaultPreemption {
     }
 }
 
-/// Takes all pods of lower priority off the node, then lets back those that can stay: the protected first, then by importance.
+/// Takes all pods of lower priority off the node, then lets back those that can stay: the protected
+/// first, then by importance.
 fn select_victims(
     pod: &Pod,
     cycle: &mut Cycle,
@@ -133,7 +136,8 @@ fn select_victims(
     if let Some(reasons) = dry_run.rejection_reasons(pod) {
         return Err(reasons);
     }
-    // A terminating pod is preferred only among equals: nodes are compared by the priorities of their victims.
+    // A terminating pod is preferred only among equals: nodes are compared by the priorities of
+    // their victims.
     lower.sort_by_key(|other| {
         (Reverse(other.class.priority), other.is_deleting, super::priority_sort::sort_key(other))
     });
@@ -156,7 +160,8 @@ fn select_victims(
     Ok(preemption)
 }
 
-/// Charges a pod to the disruption budgets that select it. Returns whether one of them is overdrawn.
+/// Charges a pod to the disruption budgets that select it. Returns whether one of them is
+/// overdrawn.
 fn exceeds_budget(pod: &Pod, allowances: &mut BTreeMap<String, i64>, objects: &Objects) -> bool {
     let mut exceeds = false;
     for budget in objects.in_namespace::<PodDisruptionBudget>(pod.namespace()) {
@@ -174,13 +179,14 @@ fn exceeds_budget(pod: &Pod, allowances: &mut BTreeMap<String, i64>, objects: &O
     exceeds
 }
 
-/// The candidate that does the least harm: by violated budgets, the highest priority of a victim, the sum of priorities, the
-/// number of victims, and their youth.
+/// The candidate that does the least harm: by violated budgets, the highest priority of a victim,
+/// the sum of priorities, the number of victims, and their youth.
 pub fn select_candidate(candidates: Vec<Preemption>) -> Option<Preemption> {
     candidates.into_iter().filter(|candidate| !candidate.victims.is_empty()).min_by_key(
         |candidate| {
             let priorities = candidate.victims.iter().map(|victim| victim.class.priority);
-            // The offset makes each term positive, so that a victim of negative priority counts too.
+            // The offset makes each term positive, so that a victim of negative priority counts
+            // too.
             let sum: i64 = priorities.clone().map(|priority| priority - i64::from(i32::MIN)).sum();
             let foremost =
                 candidate.victims.iter().map(|victim| super::priority_sort::sort_key(victim)).min();

@@ -1,4 +1,5 @@
-//! DynamicResources: a node must reach the devices of the pod's allocated claims, and have devices for the others.
+//! DynamicResources: a node must reach the devices of the pod's allocated claims, and have devices
+//! for the others.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -125,7 +126,8 @@ impl Plugin for DynamicResources {
         Ok(Some(Box::new(state)))
     }
 
-    /// A claim that ties the pod to nodes where it does not fit is allocated again, before any pod is preempted.
+    /// A claim that ties the pod to nodes where it does not fit is allocated again, before any pod
+    /// is preempted.
     fn post_filter(
         &self,
         pod: &Pod,

@@ -1,4 +1,5 @@
-//! GangScheduling: the pods of a PodGroup get nodes only if `minCount` of them do (KEP-4671). `scheduler/gang.rs` places them.
+//! GangScheduling: the pods of a PodGroup get nodes only if `minCount` of them do (KEP-4671).
+//! `scheduler/gang.rs` places them.
 
 use std::sync::Arc;
 
@@ -59,7 +60,8 @@ pub fn incomplete_gang(pod: &Pod, cluster: &Cluster) -> Option<Gang> {
     (missing > 0).then_some(Gang { key: pod.class.group.clone()?, min_count, missing })
 }
 
-/// The pods that go with a victim of preemption: itself, or its whole group if that has the disruption mode `all`.
+/// The pods that go with a victim of preemption: itself, or its whole group if that has the
+/// disruption mode `all`.
 pub fn disrupted_with(victim: &Arc<Pod>, cluster: &Cluster) -> Vec<Arc<Pod>> {
     if group_of(victim, cluster)
         .is_some_and(|group| group.spec().disruption_mode().all().is_present())

@@ -1,4 +1,5 @@
-//! ImageLocality: prefers nodes that have the pod's images. A rare image counts less, lest all its pods go to one node.
+//! ImageLocality: prefers nodes that have the pod's images. A rare image counts less, lest all its
+//! pods go to one node.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! InterPodAffinity: pods that want to be near other pods or apart from them. The terms of placed pods count too.
+//! InterPodAffinity: pods that want to be near other pods or apart from them. The terms of placed
+//! pods count too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

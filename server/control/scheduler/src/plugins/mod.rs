@@ -23,7 +23,8 @@ mod volumes;
 
 use crate::framework::Registration;
 
-/// In kube-scheduler's order: a node is counted under the reason of the first filter that rejects it.
+/// In kube-scheduler's order: a node is counted under the reason of the first filter that rejects
+/// it.
 pub const ALL: &[Registration] = &[
     scheduling_gates::PLUGIN,
     priority_sort::PLUGIN,

@@ -1,4 +1,5 @@
-//! NodeAffinity: `nodeSelector`, required and preferred node affinity, and the affinity that a profile adds to every pod.
+//! NodeAffinity: `nodeSelector`, required and preferred node affinity, and the affinity that a
+//! profile adds to every pod.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! NodeDeclaredFeatures: a pod that needs a feature of the kubelet goes to a node that declares it (KEP-5328).
+//! NodeDeclaredFeatures: a pod that needs a feature of the kubelet goes to a node that declares it
+//! (KEP-5328).
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! NodeName: a pod that names a node goes there. Such a pod is placed when it is seen and never enters the queue, so there is
-//! nothing to filter; the row lets a configuration name the plugin.
+//! NodeName: a pod that names a node goes there. Such a pod is placed when it is seen and never
+//! enters the queue, so there is nothing to filter; the row lets a configuration name the plugin.
 
 use crate::framework::{Plugin, Registration};
 

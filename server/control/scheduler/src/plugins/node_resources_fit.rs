@@ -1,4 +1,5 @@
-//! NodeResourcesFit: a node must have what a pod requests. The score spreads pods, packs them, or follows a shape.
+//! NodeResourcesFit: a node must have what a pod requests. The score spreads pods, packs them, or
+//! follows a shape.
 
 use std::sync::Arc;
 

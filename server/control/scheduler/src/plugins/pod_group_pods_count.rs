@@ -1,4 +1,5 @@
-//! PodGroupPodsCount: of the domains that can take a gang, prefers the one that takes most of its pods.
+//! PodGroupPodsCount: of the domains that can take a gang, prefers the one that takes most of its
+//! pods.
 
 use crate::framework::{Plugin, Profile, Registration};
 

@@ -1,5 +1,6 @@
-//! TaintToleration: taints keep pods away that do not tolerate them; `PreferNoSchedule` lowers the score.
-//! A simulated node scores as if it had one such taint more: where there are real nodes, pods are meant to run.
+//! TaintToleration: taints keep pods away that do not tolerate them; `PreferNoSchedule` lowers the
+//! score. A simulated node scores as if it had one such taint more: where there are real nodes,
+//! pods are meant to run.
 
 use std::sync::Arc;
 

@@ -1,4 +1,5 @@
-//! TopologyPlacementGenerator: all pods of a PodGroup with a topology constraint go to one domain (KEP-5732).
+//! TopologyPlacementGenerator: all pods of a PodGroup with a topology constraint go to one domain
+//! (KEP-5732).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

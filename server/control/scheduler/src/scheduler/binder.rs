@@ -1,4 +1,5 @@
-//! From a chosen node to the binding: assumes the pod, drives PreBind of its reservations, and gives all back after a failure.
+//! From a chosen node to the binding: assumes the pod, drives PreBind of its reservations, and
+//! gives all back after a failure.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::decisions::{Binding, WriteError, Writes};
 use crate::framework::{Action, ClusterEvent, Cycle, Request, Reservation, Step};
 use crate::model::Pod;
 
-/// The most rounds of writes for one attempt. Five are needed; the rest is for conflicts on a claim that many pods share.
+/// The most rounds of writes for one attempt. Five are needed; the rest is for conflicts on a claim
+/// that many pods share.
 const ROUNDS_MAX: u32 = 32;
 
 /// A pod that the cache counts on a node, with what else it takes.
@@ -191,7 +193,8 @@ impl Scheduler {
     }
 }
 
-/// Publishes the node of a pod that waits for a volume or a device, so that an autoscaler keeps that node.
+/// Publishes the node of a pod that waits for a volume or a device, so that an autoscaler keeps
+/// that node.
 fn nomination(pod: &Pod, node: &str) -> Request {
     let patch =
         typed!(core::Pod { metadata: { uid: pod.uid }, status: { nominated_node_name: node } });

@@ -1,4 +1,5 @@
-//! Applies the store's events to the cache and the queue, and wakes the unschedulable pods that they may help.
+//! Applies the store's events to the cache and the queue, and wakes the unschedulable pods that
+//! they may help.
 
 use std::sync::Arc;
 
@@ -12,7 +13,8 @@ use crate::framework::ClusterEvent;
 use crate::model::{Node, Pod, PodKey};
 
 impl Scheduler {
-    /// Applies an event. The scheduler must see those of all objects: by them it knows that its own writes have arrived.
+    /// Applies an event. The scheduler must see those of all objects: by them it knows that its own
+    /// writes have arrived.
     pub fn on_event(&mut self, event: &raft_state::Event) {
         self.revision = self.revision.max(event.revision);
         self.apply(&event.entry, event.deleted);
@@ -85,7 +87,8 @@ impl Scheduler {
             return self.remove_pod(&pod.key);
         }
         let pod = Arc::new(pod);
-        // The nomination of an earlier leader or of an autoscaler holds until this scheduler has an opinion.
+        // The nomination of an earlier leader or of an autoscaler holds until this scheduler has an
+        // opinion.
         if self.queue.entry(&pod).is_none_or(|queued| queued.failures == 0)
             && self.cluster.pod(&pod.key).is_none()
         {
@@ -100,7 +103,8 @@ impl Scheduler {
         let known = known
             .filter(|(known, _)| known.is_deleting == pod.is_deleting)
             .map(|(known, _)| &known.class);
-        // The kubelet's first report of a pod's resources changes its class, and nothing that other pods depend on.
+        // The kubelet's first report of a pod's resources changes its class, and nothing that other
+        // pods depend on.
         let is_same = known.is_some_and(|known| {
             known.id == pod.class.id
                 || (known.request == pod.class.request && known.labels == pod.class.labels)

@@ -1,5 +1,5 @@
-//! Calls extenders, about one pod at a time: they keep accounts of their own. Events go on meanwhile, so their answer is
-//! checked against the cache as it is when it arrives.
+//! Calls extenders, about one pod at a time: they keep accounts of their own. Events go on
+//! meanwhile, so their answer is checked against the cache as it is when it arrives.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -127,7 +127,8 @@ impl Scheduler {
             let mut diagnosis = Diagnosis::clone(&cycle.diagnose(pod, cluster));
             rejected.into_values().for_each(|reason| diagnosis.add(reason, 1));
             this.reject(pod, profile, cycle, &diagnosis);
-            // No event tells when an extender changes its mind: the pod is tried again after its backoff.
+            // No event tells when an extender changes its mind: the pod is tried again after its
+            // backoff.
             if this.awaiting_extenders.is_none() {
                 this.queue.fail(pod, None, this.now_us);
             }

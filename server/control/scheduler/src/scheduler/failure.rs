@@ -8,7 +8,8 @@ use crate::framework::{Cycle, Diagnosis, PluginSet, PostFilterResult, Preemption
 use crate::model::Pod;
 use crate::plugins::gang_scheduling;
 
-/// An unchanged failure is reported again after this time. Each report is a write, and there may be thousands of such pods.
+/// An unchanged failure is reported again after this time. Each report is a write, and there may be
+/// thousands of such pods.
 const REPORT_INTERVAL_US: i64 = 60_000_000;
 
 impl Scheduler {
@@ -117,7 +118,8 @@ impl Scheduler {
         }
     }
 
-    /// Lets a pod wait for a hint of the rejecting plugins, or for its backoff; reports the failure if it is news.
+    /// Lets a pod wait for a hint of the rejecting plugins, or for its backoff; reports the failure
+    /// if it is news.
     pub(super) fn handle_failure(&mut self, failure: Failure, rejecting: Option<PluginSet>) {
         self.nominate(&failure.pod, failure.nominated.as_deref());
         self.cluster.retries += 1;

@@ -1,5 +1,5 @@
-//! Places a gang in one step: its pods are assumed one after the other, and all are forgotten if too few fit. No node is held
-//! while a gang waits, so two gangs cannot block each other.
+//! Places a gang in one step: its pods are assumed one after the other, and all are forgotten if
+//! too few fit. No node is held while a gang waits, so two gangs cannot block each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,7 +101,8 @@ impl Scheduler {
         (assumed, left)
     }
 
-    /// The nodes of the topology domain that takes most members; `None` when the gang may go anywhere.
+    /// The nodes of the topology domain that takes most members; `None` when the gang may go
+    /// anywhere.
     fn best_domain(
         &mut self,
         gang: &Gang,
@@ -124,7 +125,8 @@ impl Scheduler {
         best
     }
 
-    /// Preemptions by which so many more pods would fit; none if there are too few. The cache is left as it was.
+    /// Preemptions by which so many more pods would fit; none if there are too few. The cache is
+    /// left as it was.
     fn make_room(
         &mut self,
         pods: &[Arc<Pod>],

@@ -19,7 +19,8 @@ use crate::model::{ClassId, Pod, PodKey, PodReader};
 use crate::plugins::gang_scheduling;
 use crate::queue::{PodQueueDepths, Queue};
 
-/// The most classes that stay prepared: twice the controllers' plans in flight. Each takes some 30 bytes a node.
+/// The most classes that stay prepared: twice the controllers' plans in flight. Each takes some 30
+/// bytes a node.
 const CYCLES_MAX: usize = 128;
 
 /// The nodes with their pods, and the pods that wait for a node.
@@ -33,7 +34,8 @@ pub struct Scheduler {
     awaiting_extenders: Option<extenders::Pending>,
     /// Gathered for the next [`Scheduler::schedule`].
     decisions: Decisions,
-    /// The pods that a plugin has panicked on in this attempt. The attempt first gives back what it has assumed.
+    /// The pods that a plugin has panicked on in this attempt. The attempt first gives back what it
+    /// has assumed.
     panicked: BTreeMap<PodKey, (Arc<Pod>, Panic)>,
     /// The revision of the last event.
     revision: raft_state::Revision,
@@ -66,7 +68,8 @@ impl Scheduler {
         scheduler
     }
 
-    /// Tries pods while `may_go_on` says so. Timers run on the steady clock; the wall clock stamps objects.
+    /// Tries pods while `may_go_on` says so. Timers run on the steady clock; the wall clock stamps
+    /// objects.
     pub fn schedule(
         &mut self,
         steady_us: i64,
@@ -88,7 +91,8 @@ impl Scheduler {
         std::mem::take(&mut self.decisions)
     }
 
-    /// Takes what came of a decision. What follows from it is among the decisions of the next [`Scheduler::schedule`].
+    /// Takes what came of a decision. What follows from it is among the decisions of the next
+    /// [`Scheduler::schedule`].
     pub fn finish(&mut self, outcome: Outcome, steady_us: i64) {
         self.now_us = steady_us;
         match outcome {
@@ -99,7 +103,8 @@ impl Scheduler {
         }
     }
 
-    /// When [`Scheduler::schedule`] has work without an event or an outcome, by the steady clock; it may be in the past.
+    /// When [`Scheduler::schedule`] has work without an event or an outcome, by the steady clock;
+    /// it may be in the past.
     pub fn next_wake(&self) -> Option<i64> {
         let of_queue = self.queue.next_wake().filter(|_| self.awaiting_extenders.is_none());
         of_queue.into_iter().chain(self.binder.next_deadline()).min()
@@ -110,7 +115,8 @@ impl Scheduler {
         self.queue.depths()
     }
 
-    /// Does work for a pod. The pods that it panics on fail with an error, and so have a back-off and an event.
+    /// Does work for a pod. The pods that it panics on fail with an error, and so have a back-off
+    /// and an event.
     fn contained(&mut self, pod: &Arc<Pod>, work: impl FnOnce(&mut Self)) {
         if let Err(panic) = contain(Part::Scheduler, || work(self)) {
             // The attempt of a gang has taken its members from the queue.
@@ -155,8 +161,9 @@ impl Scheduler {
         });
     }
 
-    /// Runs `work` with the cycle of the pod's class, which is current then, and keeps the cycle for the next pod. `None` after
-    /// a panic, which drops the cycle. Plugins only read the cache, and `work` calls them before it changes anything.
+    /// Runs `work` with the cycle of the pod's class, which is current then, and keeps the cycle
+    /// for the next pod. `None` after a panic, which drops the cycle. Plugins only read the cache,
+    /// and `work` calls them before it changes anything.
     fn with_cycle<T>(
         &mut self,
         pod: &Arc<Pod>,

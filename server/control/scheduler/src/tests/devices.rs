@@ -37,7 +37,8 @@ fn uses(claim: &str) -> Value {
     json!({"resourceClaims": [{"name": "c", "resourceClaimName": claim}]})
 }
 
-/// Schedules a pod for each claim, all at once. Returns the names of the devices that each claim gets.
+/// Schedules a pod for each claim, all at once. Returns the names of the devices that each claim
+/// gets.
 fn allocate<const N: usize>(world: &mut World, claims: [Value; N]) -> [String; N] {
     for (i, devices) in claims.iter().enumerate() {
         world.put(ResourceClaim, &format!("ns/c{i}"), json!({"spec": {"devices": devices}}));

@@ -5,7 +5,8 @@ use api_json::{Value, json};
 use super::world::*;
 use crate::Resource::{Namespace, Node, Pod};
 
-/// Asks each node alone, by cordoning the others. `n1` is patched, and runs a pod unless `placed` is null.
+/// Asks each node alone, by cordoning the others. `n1` is patched, and runs a pod unless `placed`
+/// is null.
 #[track_caller]
 fn check(patch: &Value, placed: &Value, spec: Value, expected: [&str; 3]) {
     let nodes = ["n1", "n2", "n3"];

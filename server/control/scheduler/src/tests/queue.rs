@@ -118,7 +118,8 @@ fn churn(seed: u64, prepares_anew: bool) -> Vec<String> {
                 world.pod(&format!("p{step}"), &merged(cpu(300, 0), &kinds[below(kinds.len())]));
             }
         }
-        // Both runs get an event, so that their revisions agree. That of a Service outdates every prepared class.
+        // Both runs get an event, so that their revisions agree. That of a Service outdates every
+        // prepared class.
         world.put(if prepares_anew { Service } else { ReplicaSet }, "other/x", json!({}));
         world.later();
         let mut pods_by_fate = BTreeMap::<_, usize>::new();

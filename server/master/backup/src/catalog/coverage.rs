@@ -1,6 +1,7 @@
 //! The coverage of a timeline: the times for which its files tell the cluster's exact state.
 //!
-//! A segment covers the time from the end of the segment before it to its own end. A time that the clock showed twice is not covered.
+//! A segment covers the time from the end of the segment before it to its own end. A time that the
+//! clock showed twice is not covered.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
@@ -10,8 +11,9 @@ use raft_state::Revision;
 use super::timeline::Timeline;
 use crate::archive::StoredSegment;
 
-/// A leader ends a segment at least every four minutes, and an outage of the location delays it by at most five. A longer pause
-/// is a stop or a step of the clock, which releases without labels did not record.
+/// A leader ends a segment at least every four minutes, and an outage of the location delays it by
+/// at most five. A longer pause is a stop or a step of the clock, which releases without labels did
+/// not record.
 const SEGMENT_SPAN_MAX_US: i64 = 600_000_000;
 
 /// The times that one segment covers.
@@ -93,7 +95,8 @@ impl Timeline {
     }
 }
 
-/// Two leaders may save the same changes. But segments without a common revision share a time only if the clock went back.
+/// Two leaders may save the same changes. But segments without a common revision share a time only
+/// if the clock went back.
 fn are_unambiguous(spans: &[SegmentSpan<'_>]) -> bool {
     let highest_start = spans.iter().map(|span| span.segment.after).max();
     !spans.is_empty() && spans.iter().all(|span| Some(span.segment.revision) >= highest_start)

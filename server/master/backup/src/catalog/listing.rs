@@ -1,4 +1,5 @@
-//! The listing of a backup location: the names of its files, parsed. It is all that the catalog reads.
+//! The listing of a backup location: the names of its files, parsed. It is all that the catalog
+//! reads.
 
 use std::fmt;
 
@@ -14,7 +15,8 @@ pub(crate) const LABELS: &str = "catalog";
 /// The ids in the name of a label. They take 102 of a file name's 255 bytes.
 const LINEAGE_IDS_MAX: usize = 6;
 
-/// A file whose name states a fact about a timeline. The names of backups have no room for it, because earlier releases parse them.
+/// A file whose name states a fact about a timeline. The names of backups have no room for it,
+/// because earlier releases parse them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Label {
     pub(crate) timeline: String,
@@ -33,7 +35,8 @@ pub(crate) enum LabelKind {
     Untimed(UntimedPeriod),
 }
 
-/// A period for which segments have no exact times, because their master restarted or its clock was set.
+/// A period for which segments have no exact times, because their master restarted or its clock was
+/// set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct UntimedPeriod {
     /// It applies to the segments that continue this revision.
@@ -82,7 +85,8 @@ impl Label {
         Some(Self { timeline: timeline.to_owned(), kind })
     }
 
-    /// Writes it unless it exists: a bucket may forbid overwriting. It has one byte, because some tools do not copy empty files.
+    /// Writes it unless it exists: a bucket may forbid overwriting. It has one byte, because some
+    /// tools do not copy empty files.
     pub(crate) async fn write(&self, target: &BackupTarget) -> Result<()> {
         let directory = target.below(LABELS);
         let name = self.to_string();
@@ -140,7 +144,8 @@ impl Listing {
         })
     }
 
-    /// Only the newest base backup of a timeline, and the segments from there on. This takes two requests, however much is kept.
+    /// Only the newest base backup of a timeline, and the segments from there on. This takes two
+    /// requests, however much is kept.
     pub(crate) async fn read_newest_chain(archive: &Archive) -> Result<Self> {
         let bases = archive.base_target.list(Some(&archive.timeline)).await?;
         let Some(base) = bases.into_iter().max_by_key(|base| base.revision) else {

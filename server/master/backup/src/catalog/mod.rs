@@ -1,7 +1,9 @@
-//! The catalog of a backup location: its timelines, their ancestry, and the moments that each covers.
+//! The catalog of a backup location: its timelines, their ancestry, and the moments that each
+//! covers.
 //!
-//! It is a pure function of the location's listing. Restores, `trireme snapshot list`, retention, the schedule and the status all
-//! use it. It orders by ancestry and then by revision, because clocks can be wrong.
+//! It is a pure function of the location's listing. Restores, `trireme snapshot list`, retention,
+//! the schedule and the status all use it. It orders by ancestry and then by revision, because
+//! clocks can be wrong.
 
 mod coverage;
 pub(crate) mod listing;
@@ -19,7 +21,8 @@ use crate::target::BackupTarget;
 
 /// The timelines at a location.
 pub struct Catalog {
-    /// Each comes after its ancestors, and otherwise by revision: a restore raises revisions above all at its location.
+    /// Each comes after its ancestors, and otherwise by revision: a restore raises revisions above
+    /// all at its location.
     pub timelines: Vec<Timeline>,
 }
 
@@ -90,8 +93,9 @@ fn entry(by_name: &mut BTreeMap<String, Timeline>, name: String) -> &mut Timelin
     })
 }
 
-/// Releases without labels name only the cluster's id, which a cluster keeps when it starts empty. So such a backup joins the first
-/// timeline of that id that went on after it, or else the last one that it can continue. The rest form timelines of their own.
+/// Releases without labels name only the cluster's id, which a cluster keeps when it starts empty.
+/// So such a backup joins the first timeline of that id that went on after it, or else the last one
+/// that it can continue. The rest form timelines of their own.
 fn add_unlabelled(timelines: &mut Vec<Timeline>, oldest_first: Vec<StoredBackup>) {
     for file in oldest_first {
         let cluster = file.cluster();

@@ -1,4 +1,5 @@
-//! The catalog of listings that the seeded test does not produce: those of earlier releases, and of recoveries.
+//! The catalog of listings that the seeded test does not produce: those of earlier releases, and of
+//! recoveries.
 
 use super::Catalog;
 use super::listing::{Label, Listing};

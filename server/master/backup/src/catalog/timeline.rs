@@ -1,4 +1,5 @@
-//! A timeline in the catalog: the files of one cluster from its founding or restore on, and the revisions that they restore.
+//! A timeline in the catalog: the files of one cluster from its founding or restore on, and the
+//! revisions that they restore.
 
 use std::ops::RangeInclusive;
 
@@ -8,12 +9,14 @@ use super::listing::UntimedPeriod;
 use crate::archive::{Chain, StoredSegment};
 use crate::name::StoredBackup;
 
-/// The time in the name of a full backup is rounded to this: up for a base backup, and down for a scheduled one.
+/// The time in the name of a full backup is rounded to this: up for a base backup, and down for a
+/// scheduled one.
 pub(super) const ROUNDING_US: i64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FullBackupKind {
-    /// A scheduled backup of a release without labels. Its timeline is inferred, so no segment is replayed on it.
+    /// A scheduled backup of a release without labels. Its timeline is inferred, so no segment is
+    /// replayed on it.
     Unlabelled,
     Scheduled,
     Base,
@@ -55,7 +58,8 @@ impl StoredSegment {
 /// The backups of one timeline. Within it, a revision always means the same state.
 #[derive(Clone, Debug, Default)]
 pub struct Timeline {
-    /// The cluster's id and a random number. Scheduled backups that fit no timeline have the time of the first in its place.
+    /// The cluster's id and a random number. Scheduled backups that fit no timeline have the time
+    /// of the first in its place.
     pub name: String,
     /// The id of its cluster.
     pub cluster: String,
@@ -103,7 +107,8 @@ impl Timeline {
         self.restorable_ends().into_iter().max()
     }
 
-    /// Whether its cluster was restored or recovered from that of the other timeline, directly or not.
+    /// Whether its cluster was restored or recovered from that of the other timeline, directly or
+    /// not.
     pub fn descends_from(&self, other: &Self) -> bool {
         matches!((&self.lineage, &other.lineage), (Some(own), Some(other)) if own.ancestors.contains(&other.id))
     }
@@ -113,7 +118,8 @@ impl Timeline {
         matches!((&self.lineage, lineage), (Some(own), Some(other)) if own.ids().last() == other.ids().last())
     }
 
-    /// Whether the clocks say that it still ran when a later timeline began. This is grounds for a question, never for an order.
+    /// Whether the clocks say that it still ran when a later timeline began. This is grounds for a
+    /// question, never for an order.
     pub(crate) fn outlasts_start_of(&self, later: &Self) -> bool {
         self.last().time_us > later.first().time_us + ROUNDING_US
     }

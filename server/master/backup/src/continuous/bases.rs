@@ -1,4 +1,5 @@
-//! The base backups of a continuous backup: the writer scrubs the newest chain, begins a new one when it must, and prunes old ones.
+//! The base backups of a continuous backup: the writer scrubs the newest chain, begins a new one
+//! when it must, and prunes old ones.
 
 use std::collections::BTreeSet;
 use std::io::Read;
@@ -24,9 +25,11 @@ use crate::target_error::TargetErrorKind;
 use crate::transfer::PARALLEL_REQUESTS;
 use crate::{full, space};
 
-/// The least time between two scrubs, each of which lists the newest chain, and reads the files that are new or have another size.
+/// The least time between two scrubs, each of which lists the newest chain, and reads the files
+/// that are new or have another size.
 const SCRUB_PERIOD: Duration = Duration::from_mins(1);
-/// How often a scrub reads the whole chain. It is the default interval of scheduled backups, and costs about as much as one.
+/// How often a scrub reads the whole chain. It is the default interval of scheduled backups, and
+/// costs about as much as one.
 const FULL_SCRUB_PERIOD: Duration = Duration::from_hours(6);
 
 /// What has reached the target.
@@ -64,7 +67,8 @@ impl BaseKeeper<'_> {
         Ok(listed.newest_chain())
     }
 
-    /// Writes a base backup whenever the newest one does not lead to the uploaded changes, has other keys, or has a full chain.
+    /// Writes a base backup whenever the newest one does not lead to the uploaded changes, has
+    /// other keys, or has a full chain.
     pub(super) async fn run(
         &self,
         mut uploaded: watch::Receiver<Uploaded>,
@@ -136,7 +140,8 @@ impl BaseKeeper<'_> {
         Ok(())
     }
 
-    /// After a rotation one segment has the new keys. They are too important for that, and a passphrase opens only full backups.
+    /// After a rotation one segment has the new keys. They are too important for that, and a
+    /// passphrase opens only full backups.
     async fn has_current_keys(&self, base: &StoredBackup) -> Result<bool> {
         let parse = |file: &mut dyn Read| Ok(Reader::new(file)?.files().clone());
         let encrypted = match download(&self.archive.base_target, &base.name, parse).await {
@@ -171,7 +176,8 @@ impl BaseKeeper<'_> {
         Ok(StoredBackup { name: name.to_string(), taken_s, revision, bytes })
     }
 
-    /// Prunes without a new base backup if the target has no room for one, or has refused a file, provided that the newest is sound.
+    /// Prunes without a new base backup if the target has no room for one, or has refused a file,
+    /// provided that the newest is sound.
     pub(super) async fn make_room(&self, was_refused: bool) -> Result<()> {
         let spare_bytes = self.context.space().await.for_file();
         if (was_refused || spare_bytes < space::backup_bytes(self.context.store.snapshot()).await?)
@@ -200,7 +206,8 @@ impl BaseKeeper<'_> {
         }
     }
 
-    /// Removes expired files from before a verified base backup. A target that forbids deletions must not stop the backup.
+    /// Removes expired files from before a verified base backup. A target that forbids deletions
+    /// must not stop the backup.
     async fn prune(&self, verified: &StoredBackup) -> Result<Budget> {
         let Archive { timeline: name, base_target, segment_target } = self.archive;
         let plan = &self.context.plan;

@@ -3,7 +3,8 @@
 use crate::archive::{Chain, StoredSegment};
 use crate::name::StoredBackup;
 
-/// A restore reads at most about this many segments, which takes seconds. A cluster that never rests writes them in four hours.
+/// A restore reads at most about this many segments, which takes seconds. A cluster that never
+/// rests writes them in four hours.
 const CHAIN_SEGMENTS_MAX: usize = 3600;
 /// Space is freed a chain at a time, so this many should fit, by size and by age.
 const CHAINS: u64 = 4;
@@ -22,8 +23,9 @@ pub(super) fn size<'a>(segments: impl IntoIterator<Item = &'a StoredSegment>) ->
 }
 
 impl Budget {
-    /// The bytes of segments that a chain may still take; 0 when a new base backup is due. They may reach the size of the base
-    /// backup, so that a large store is not copied again for few changes.
+    /// The bytes of segments that a chain may still take; 0 when a new base backup is due. They may
+    /// reach the size of the base backup, so that a large store is not copied again for few
+    /// changes.
     pub(super) fn room_in(&self, chain: &Chain, now_s: u64) -> u64 {
         let segments: Vec<_> =
             chain.segments.iter().filter(|segment| !segment.is_before(&chain.base)).collect();
@@ -36,7 +38,8 @@ impl Budget {
         (self.bytes / CHAINS).max(chain.base.bytes).saturating_sub(size(segments))
     }
 
-    /// How many of the oldest base backups expire, with their segments. The newest never does, and keeps room to grow.
+    /// How many of the oldest base backups expire, with their segments. The newest never does, and
+    /// keeps room to grow.
     pub(super) fn expired(
         &self,
         bases: &[StoredBackup],

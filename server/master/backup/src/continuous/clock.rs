@@ -1,8 +1,9 @@
 //! The times at which this master had applied revisions.
 //!
-//! The log has no times for most changes. Followers keep this record too, so that a new leader knows the times of the changes that
-//! the old one did not back up. A time is never too early, so a restore never includes a change from after its restore point.
-//! The times of changes from before a start, a step of the wall clock, or a follower's loss of contact are not exact.
+//! The log has no times for most changes. Followers keep this record too, so that a new leader
+//! knows the times of the changes that the old one did not back up. A time is never too early, so a
+//! restore never includes a change from after its restore point. The times of changes from before a
+//! start, a step of the wall clock, or a follower's loss of contact are not exact.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use tokio::time::Instant;
 
 use crate::wall_clock::WallClock;
 
-/// The precision of times while writes follow each other closely. It is below the time that kubectl needs to start.
+/// The precision of times while writes follow each other closely. It is below the time that kubectl
+/// needs to start.
 const PRECISION: Duration = Duration::from_millis(10);
 /// Ten minutes of a busy cluster, which is as long as the store keeps changes. They take 1 MiB.
 const MARKS_MAX: usize = 60_000;
@@ -99,7 +101,8 @@ impl RevisionClock {
             .map_or(Duration::MAX, |before| before.elapsed())
     }
 
-    /// Records that this master may have applied the changes up to a revision long after their time.
+    /// Records that this master may have applied the changes up to a revision long after their
+    /// time.
     pub(super) fn mark_late(&self, revision: Revision) {
         tracing::debug!(
             revision,
@@ -114,19 +117,22 @@ impl RevisionClock {
         self.marks.lock().discontinuity
     }
 
-    /// Whether this master can confirm that the store was at a revision at a time. It cannot if it lagged, or has another clock.
+    /// Whether this master can confirm that the store was at a revision at a time. It cannot if it
+    /// lagged, or has another clock.
     pub(super) fn confirms(&self, revision: Revision, time_us: i64) -> bool {
         revision > self.discontinuity().revision
             && self.time_of(revision).0 <= time_us + TOLERANCE_US
     }
 
-    /// Whether this master has seen a lower revision at a later time. Then the store was rolled back, or a clock is wrong.
+    /// Whether this master has seen a lower revision at a later time. Then the store was rolled
+    /// back, or a clock is wrong.
     pub(super) fn contradicts(&self, revision: Revision, time_us: i64) -> bool {
         let seen = self.discontinuity();
         revision > seen.revision && time_us + TOLERANCE_US < seen.time_us
     }
 
-    /// The time of a revision, and the last revision that shares it. A revision without a mark has the present time.
+    /// The time of a revision, and the last revision that shares it. A revision without a mark has
+    /// the present time.
     pub(super) fn time_of(&self, revision: Revision) -> (i64, Revision) {
         let times = &self.marks.lock().times;
         let found = times.get(times.partition_point(|(marked, _)| *marked < revision));

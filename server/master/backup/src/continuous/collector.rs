@@ -19,19 +19,24 @@ use crate::catalog::listing::UntimedPeriod;
 use crate::recovery::ClusterFiles;
 use crate::source::BackupSource;
 
-/// How long changes wait for their segment. With an election and an upload they arrive within ten seconds.
+/// How long changes wait for their segment. With an election and an upload they arrive within ten
+/// seconds.
 const SEGMENT_PERIOD: Duration = Duration::from_secs(4);
 /// The same for a writer's first segment, whose changes have waited under the previous writer.
 const FIRST_PERIOD: Duration = Duration::from_millis(500);
-/// How often an idle cluster records its revision. The next writer goes on from there, and the store keeps changes for five minutes.
+/// How often an idle cluster records its revision. The next writer goes on from there, and the
+/// store keeps changes for five minutes.
 const IDLE_PERIOD: Duration = Duration::from_mins(4);
-/// A follower that needs longer to reach the latest state lags. It allows for an election on slow links.
+/// A follower that needs longer to reach the latest state lags. It allows for an election on slow
+/// links.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(2);
-/// The pause between two reads: long enough for large batches, and so short that the changes are still in memory.
+/// The pause between two reads: long enough for large batches, and so short that the changes are
+/// still in memory.
 const READ_PERIOD: Duration = Duration::from_millis(50);
 /// Changes in one read: those of [`READ_PERIOD`] at the highest rates.
 const READ_EVENTS_MAX: usize = 8192;
-/// A segment ends early at this size before compression, which bounds the memory of master and restore.
+/// A segment ends early at this size before compression, which bounds the memory of master and
+/// restore.
 const SEGMENT_BYTES: usize = 8 << 20;
 
 /// The result of one period.
@@ -40,7 +45,8 @@ pub(super) struct Collected {
     pub(super) segment: Option<(StoredSegment, Bytes)>,
     /// Set if the segment has no exact times.
     pub(super) untimed: Option<UntimedPeriod>,
-    /// All changes before this time are in it or in earlier segments. `None` on a follower that lags.
+    /// All changes before this time are in it or in earlier segments. `None` on a follower that
+    /// lags.
     pub(super) complete_us: Option<i64>,
 }
 
@@ -68,7 +74,8 @@ pub(super) struct Collector<'a> {
 }
 
 impl Collector<'_> {
-    /// Runs while this master is the writer, and to the end of that period: no other master may be left to save those changes.
+    /// Runs while this master is the writer, and to the end of that period: no other master may be
+    /// left to save those changes.
     pub(super) async fn run(mut self, output: mpsc::Sender<Collected>) -> Result<()> {
         let mut writer = SegmentWriter::new(self.revision);
         let mut saved: Option<Metadata> = None;
@@ -140,15 +147,16 @@ impl Collector<'_> {
         }
     }
 
-    /// Adds changes until the deadline, until the segment is full, or until it has those from before a stop. A segment ends
-    /// with a whole revision.
+    /// Adds changes until the deadline, until the segment is full, or until it has those from
+    /// before a stop. A segment ends with a whole revision.
     async fn read(
         &mut self,
         mut writer: SegmentWriter,
         deadline: Instant,
     ) -> Result<SegmentWriter> {
         let mut stopped_at = None;
-        // The time of a revision of which only a part is read, and that revision. All parts get the same time.
+        // The time of a revision of which only a part is read, and that revision. All parts get the
+        // same time.
         let mut partial: Option<(i64, Revision)> = None;
         while partial.is_some() || writer.record_bytes() < SEGMENT_BYTES {
             let is_stopping = *self.stopping.borrow();

@@ -1,6 +1,7 @@
 //! Heartbeats: updates of Leases and Nodes that change nothing but a time.
 //!
-//! They are all that an idle cluster writes, and their owners repeat them after a restore, so segments leave them out.
+//! They are all that an idle cluster writes, and their owners repeat them after a restore, so
+//! segments leave them out.
 
 use api_json::Value;
 use api_types::View;

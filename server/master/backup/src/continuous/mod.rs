@@ -1,7 +1,9 @@
-//! Continuous backup: a master writes every change to the target within seconds, in segments that continue a base backup.
+//! Continuous backup: a master writes every change to the target within seconds, in segments that
+//! continue a base backup.
 //!
-//! It reads what the store has applied, so no write waits for it. The target alone says where to go on. When the store has
-//! compacted the changes from there, or a file is missing or damaged, it writes a new base backup.
+//! It reads what the store has applied, so no write waits for it. The target alone says where to go
+//! on. When the store has compacted the changes from there, or a file is missing or damaged, it
+//! writes a new base backup.
 
 mod bases;
 mod budget;
@@ -29,7 +31,8 @@ use crate::{check, pruning};
 const RETRY_MIN: Duration = Duration::from_secs(1);
 /// Well below the five minutes for which the store keeps changes.
 const RETRY_MAX: Duration = Duration::from_mins(1);
-/// How often a target that refuses files is pruned. Each time reads a full backup, which a provider may bill.
+/// How often a target that refuses files is pruned. Each time reads a full backup, which a provider
+/// may bill.
 const PRUNE_PERIOD: Duration = Duration::from_mins(10);
 
 pub(crate) struct ContinuousBackup {
@@ -125,7 +128,8 @@ impl ContinuousBackup {
     }
 
     fn can_continue(&self, chain: &Chain) -> bool {
-        // A cluster that was rolled back may have passed the chain's revision before it reached the target.
+        // A cluster that was rolled back may have passed the chain's revision before it reached the
+        // target.
         if chain
             .segments
             .last()

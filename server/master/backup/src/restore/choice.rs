@@ -1,4 +1,5 @@
-//! The choice of a timeline: which of those at a location are the user's, and which of them ran last.
+//! The choice of a timeline: which of those at a location are the user's, and which of them ran
+//! last.
 
 use raft_backup::RevisionBump;
 use trireme_pki::keyring::Keyring;
@@ -11,7 +12,8 @@ use crate::name;
 use crate::recovery::ClusterFiles;
 use crate::target::BackupTarget;
 
-/// What a keyring makes of the timelines at a location, by their names. Those without readable files are in neither list.
+/// What a keyring makes of the timelines at a location, by their names. Those without readable
+/// files are in neither list.
 #[derive(Default)]
 pub(super) struct KeyMatches {
     pub(super) opened: Vec<String>,
@@ -32,7 +34,8 @@ impl KeyMatches {
         for timeline in all {
             let newest = Trust::read_newest_backup(&mut downloader, timeline).await?;
             let mut is_opened = opens(&newest);
-            // A key from before a rotation must be reported as such, and not lead to another cluster.
+            // A key from before a rotation must be reported as such, and not lead to another
+            // cluster.
             if !is_opened && let Some(oldest) = timeline.backups.first() {
                 is_opened = downloader
                     .read(&backup_path(oldest), Trust::of_backup)
@@ -48,7 +51,8 @@ impl KeyMatches {
         Ok(matches)
     }
 
-    /// Warnings about clusters of other keys that began after a timeline had ended. The user may have taken an old key.
+    /// Warnings about clusters of other keys that began after a timeline had ended. The user may
+    /// have taken an old key.
     pub(super) fn describe_newer(&self, all: &[Timeline], restored: &Timeline) -> Vec<String> {
         let newer = all.iter().filter(|it| {
             self.locked.contains(&it.name)
@@ -66,7 +70,8 @@ impl KeyMatches {
     }
 }
 
-/// The timelines that the selection may mean, in the catalog's order. For the latest state that is exactly one.
+/// The timelines that the selection may mean, in the catalog's order. For the latest state that is
+/// exactly one.
 pub(super) fn candidates(
     all: &[Timeline],
     matches: &KeyMatches,
@@ -80,7 +85,8 @@ pub(super) fn candidates(
     };
     let last = chosen.last().ok_or_else(|| RestoreError::unknown_cluster(all))?;
 
-    // A timeline without a lineage has no known successor. One that looks like a successor must not be passed over in silence.
+    // A timeline without a lineage has no known successor. One that looks like a successor must not
+    // be passed over in silence.
     let may_succeed = |other: &&Timeline| {
         let is_raised =
             other.first().revision > last.last().revision + RevisionBump::default().0 / 2;
@@ -96,7 +102,8 @@ pub(super) fn candidates(
         });
     }
     if selection.point == RestorePoint::Latest {
-        // Under one id, a timeline that is last by revision and by time has no rival. A restored one may be a mere copy.
+        // Under one id, a timeline that is last by revision and by time has no rival. A restored
+        // one may be a mere copy.
         let is_overtaken = |it: &&Timeline| {
             it.cluster == last.cluster
                 && !last.descends_from(it)
@@ -118,7 +125,8 @@ pub(super) fn candidates(
     Ok(chosen)
 }
 
-/// Leaves out the clusters of other keys. A relative stays, whatever its key is, because that may have been rotated.
+/// Leaves out the clusters of other keys. A relative stays, whatever its key is, because that may
+/// have been rotated.
 fn of_keyring(all: &[Timeline], matches: &KeyMatches) -> Vec<Timeline> {
     let own: Vec<&Timeline> = all.iter().filter(|it| !matches.locked.contains(&it.name)).collect();
     let is_kept = |it: &&Timeline| {
@@ -128,7 +136,8 @@ fn of_keyring(all: &[Timeline], matches: &KeyMatches) -> Vec<Timeline> {
     all.iter().filter(is_kept).cloned().collect()
 }
 
-/// Passes if the last timeline has replaced all others. If two ran at once, only the user knows which one counts.
+/// Passes if the last timeline has replaced all others. If two ran at once, only the user knows
+/// which one counts.
 pub(super) fn check_succession(timelines: &[Timeline]) -> Result<(), RestoreError> {
     let Some((last, earlier)) = timelines.split_last() else { return Ok(()) };
     if earlier.iter().any(|other| other.outlasts_start_of(last)) {

@@ -1,4 +1,5 @@
-//! The downloads of a restore. An outage ends the restore; a damaged, missing or refused file is noted, and left out.
+//! The downloads of a restore. An outage ends the restore; a damaged, missing or refused file is
+//! noted, and left out.
 
 use std::io::Read;
 

@@ -40,7 +40,8 @@ pub(super) async fn find(
         return nearest(timelines, selection, &downloader.failures);
     };
 
-    // A second cluster that ran at that time may be the one that the user means, even if it has a gap there.
+    // A second cluster that ran at that time may be the one that the user means, even if it has a
+    // gap there.
     let ran_then = |it: &Timeline| matches!(selection.point, RestorePoint::Time(us) if it.first().time_us < us && us < it.last().time_us);
     let has_rival =
         timelines.iter().enumerate().any(|(index, it)| index != goal.timeline && ran_then(it));

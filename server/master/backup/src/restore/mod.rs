@@ -1,7 +1,7 @@
 //! Reading a cluster's state at a restore point from a backup location.
 //!
-//! The catalog says which files restore the point. A file that cannot be read is struck from it, and the catalog is asked again.
-//! So the result is the state that was asked for, or a refusal.
+//! The catalog says which files restore the point. A file that cannot be read is struck from it,
+//! and the catalog is asked again. So the result is the state that was asked for, or a refusal.
 
 mod choice;
 mod downloader;
@@ -38,7 +38,8 @@ pub struct RecoveredState {
     pub time_us: i64,
     /// Keys, leases and revocations.
     pub contents: Contents,
-    /// Encrypted [`ClusterFiles`](crate::recovery::ClusterFiles), newest first. Only the first has the CA that nodes trust.
+    /// Encrypted [`ClusterFiles`](crate::recovery::ClusterFiles), newest first. Only the first has
+    /// the CA that nodes trust.
     pub files: Vec<Bytes>,
     /// The time of the revocations and of the first files; 0 when unknown.
     pub trust_us: i64,
@@ -50,10 +51,12 @@ pub struct RecoveredState {
     pub warnings: Vec<String>,
 }
 
-/// Reads the selected state. Its history of objects, if it has one, goes into a scratch file in `scratch_dir`.
+/// Reads the selected state. Its history of objects, if it has one, goes into a scratch file in
+/// `scratch_dir`.
 ///
 /// # Errors
-/// When it cannot be restored. For the latest state, a damaged or missing file is only a warning if an earlier state can be.
+/// When it cannot be restored. For the latest state, a damaged or missing file is only a warning if
+/// an earlier state can be.
 pub async fn read(
     target: &BackupTarget,
     selection: &Selection<'_>,
@@ -105,7 +108,8 @@ pub async fn read(
     Ok(state)
 }
 
-/// Gives the state of a single backup the latest CA and revocations that a location knows of its cluster, if it knows any.
+/// Gives the state of a single backup the latest CA and revocations that a location knows of its
+/// cluster, if it knows any.
 ///
 /// # Errors
 /// When the location cannot be read.
@@ -186,7 +190,8 @@ async fn replay(
     if state.contents.scalars.revision == revision { Ok(Some(state)) } else { Err(mismatch()) }
 }
 
-/// The allocator keeps free pages for seconds, for each processor. A replay can replace every object in less time.
+/// The allocator keeps free pages for seconds, for each processor. A replay can replace every
+/// object in less time.
 fn return_free_pages() {
     if let Some(purge) = trireme_process::heap::PURGE.get() {
         purge();
@@ -212,7 +217,8 @@ async fn describe_gap(
     Some(format!("{cause}: no file has revisions {} to {}", reached + 1, next.after))
 }
 
-/// Adds the revocations of all relatives of the restored timeline, and the files of its last successor.
+/// Adds the revocations of all relatives of the restored timeline, and the files of its last
+/// successor.
 async fn apply_latest_trust(
     target: &BackupTarget,
     all: &[Timeline],

@@ -31,7 +31,8 @@ pub struct Selection<'a> {
 /// Why a location cannot be restored.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// A listing or a download failed. It may succeed later, so a restore does not go on without the file.
+    /// A listing or a download failed. It may succeed later, so a restore does not go on without
+    /// the file.
     #[error("{0:#}")]
     Target(anyhow::Error),
     /// The location is empty, or the wrong one.

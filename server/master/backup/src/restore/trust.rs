@@ -1,6 +1,8 @@
-//! Whom a timeline trusted at its end: its revocations, and the encrypted files with its CA and keys.
+//! Whom a timeline trusted at its end: its revocations, and the encrypted files with its CA and
+//! keys.
 //!
-//! A restore never turns these back. They are read from the newest files, even if a gap keeps those from being replayed.
+//! A restore never turns these back. They are read from the newest files, even if a gap keeps those
+//! from being replayed.
 
 use std::io::Read;
 
@@ -60,7 +62,8 @@ impl Trust {
         Ok(Self::default())
     }
 
-    /// Reads backwards, because a segment has the files only if they have changed. Without `needs_files` the last ones suffice.
+    /// Reads backwards, because a segment has the files only if they have changed. Without
+    /// `needs_files` the last ones suffice.
     pub(super) async fn read(
         downloader: &mut Downloader<'_>,
         timeline: &Timeline,
@@ -84,7 +87,8 @@ impl Trust {
         let mut downloads = prefetch(later, &fetch);
         let mut has_files = !needs_files;
         while let Some((end, result)) = downloads.next().await {
-            // Revocations have no revision, so any segment of the last revision may have the latest.
+            // Revocations have no revision, so any segment of the last revision may have the
+            // latest.
             if has_files && end.revision < trust.as_of.revision {
                 break;
             }

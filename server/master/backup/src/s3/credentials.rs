@@ -1,6 +1,7 @@
 //! The credentials for a bucket: fixed keys, or the temporary ones of the machine's instance role.
 //!
-//! The metadata service (IMDSv2) has no default address, so it is asked only on request, and never through a proxy.
+//! The metadata service (IMDSv2) has no default address, so it is asked only on request, and never
+//! through a proxy.
 
 use std::sync::Arc;
 use std::time::Duration;

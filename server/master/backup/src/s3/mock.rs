@@ -1,5 +1,6 @@
-//! A mock of an S3-compatible store, on loopback. It wants signatures and checksums, as a bucket with object lock does, and fails
-//! when a test tells it to. It has the habits of Google's store, because the end-to-end test's SeaweedFS has Amazon's.
+//! A mock of an S3-compatible store, on loopback. It wants signatures and checksums, as a bucket
+//! with object lock does, and fails when a test tells it to. It has the habits of Google's store,
+//! because the end-to-end test's SeaweedFS has Amazon's.
 
 use std::collections::BTreeMap;
 use std::io;

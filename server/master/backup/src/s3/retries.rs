@@ -15,18 +15,21 @@ pub(super) struct RetryPolicy {
     pub(super) pause: Duration,
     /// Between two attempts, at most.
     pub(super) pause_max: Duration,
-    /// Without progress, from the first failure to the last attempt. A transfer that progresses has no limit.
+    /// Without progress, from the first failure to the last attempt. A transfer that progresses has
+    /// no limit.
     pub(super) limit: Duration,
 }
 
 impl RetryPolicy {
-    /// For transfers of backups: longer than a store is usually away, and shorter than from one backup to the next.
+    /// For transfers of backups: longer than a store is usually away, and shorter than from one
+    /// backup to the next.
     pub(super) const TRANSFER: Self = Self {
         pause: Duration::from_secs(1),
         pause_max: Duration::from_secs(60),
         limit: Duration::from_secs(600),
     };
-    /// For listings: longer than a store throttles or restarts, and short enough that a master soon reports an outage.
+    /// For listings: longer than a store throttles or restarts, and short enough that a master soon
+    /// reports an outage.
     pub(super) const LISTING: Self = Self { limit: Duration::from_secs(20), ..Self::QUESTION };
     /// For small requests, for which a person may wait at a terminal.
     pub(super) const QUESTION: Self = Self {

@@ -1,8 +1,10 @@
-//! The XML namespace of a store's answers. `rusty_s3` reads only Amazon's; Google's store has its own, and some stores have none.
+//! The XML namespace of a store's answers. `rusty_s3` reads only Amazon's; Google's store has its
+//! own, and some stores have none.
 
 const AMAZON: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 
-/// The document with its root element in Amazon's namespace. Text without an element stays as it is, for the parser to refuse.
+/// The document with its root element in Amazon's namespace. Text without an element stays as it
+/// is, for the parser to refuse.
 pub(super) fn in_amazon_namespace(xml: &str) -> String {
     let mut tags = xml.match_indices('<').map(|(at, _)| &xml[at + 1..]);
     let root = tags.find(|tag| tag.starts_with(|first: char| first.is_ascii_alphabetic()));

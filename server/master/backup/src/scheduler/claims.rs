@@ -1,6 +1,8 @@
-//! Claims: the files by which masters find out that they share a directory. Its path and its file system do not tell.
+//! Claims: the files by which masters find out that they share a directory. Its path and its file
+//! system do not tell.
 //!
-//! Each master has one, and keeps changing it once it has seen another's. A claim that somebody has copied here does not keep changing.
+//! Each master has one, and keeps changing it once it has seen another's. A claim that somebody has
+//! copied here does not keep changing.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +44,8 @@ impl Claims {
         }
     }
 
-    /// One round: reads the other members' claims, and renews this master's if it could write backups.
+    /// One round: reads the other members' claims, and renews this master's if it could write
+    /// backups.
     pub(super) async fn exchange(
         &mut self,
         status: &StoreStatus,

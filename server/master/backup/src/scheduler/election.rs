@@ -1,6 +1,8 @@
-//! The election of a location's writer: of the connected masters that share it, the leader, or else the one with the lowest id.
+//! The election of a location's writer: of the connected masters that share it, the leader, or else
+//! the one with the lowest id.
 //!
-//! A bucket always counts as shared with the leader. A follower that is in doubt for long writes, because two writers lose nothing.
+//! A bucket always counts as shared with the leader. A follower that is in doubt for long writes,
+//! because two writers lose nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +17,8 @@ use crate::plan::BackupContext;
 use crate::status::{BackupOperation, BackupReport};
 use crate::target::BackupTarget;
 
-/// The pause between two rounds. A follower takes a directory over after four, so within ten seconds.
+/// The pause between two rounds. A follower takes a directory over after four, so within ten
+/// seconds.
 const ROUND: Duration = Duration::from_secs(2);
 /// TCP, TLS and a call to a distant leader.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

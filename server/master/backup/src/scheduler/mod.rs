@@ -1,4 +1,5 @@
-//! The backup scheduler: runs the election of the writer, the scheduled backups, the continuous backup and the probe of one master.
+//! The backup scheduler: runs the election of the writer, the scheduled backups, the continuous
+//! backup and the probe of one master.
 
 mod claims;
 mod election;
@@ -18,7 +19,8 @@ use crate::plan::{BackupContext, BackupPlan};
 use crate::source::BackupSource;
 use crate::status::BackupStatus;
 
-/// How long a master that stops waits for its last segment. A distant bucket needs less, and one that is down must not hold it up.
+/// How long a master that stops waits for its last segment. A distant bucket needs less, and one
+/// that is down must not hold it up.
 const FLUSH_LIMIT: Duration = Duration::from_secs(3);
 
 /// Makes backups while its master is the location's writer, until it is dropped.
@@ -60,7 +62,8 @@ impl BackupScheduler {
         Self { periodic, continuous, stop }
     }
 
-    /// Saves the changes that the continuous backup lacks, and ends. The store must still serve watches.
+    /// Saves the changes that the continuous backup lacks, and ends. The store must still serve
+    /// watches.
     pub async fn stop(mut self) {
         self.periodic.abort_all();
         self.stop.send_replace(true);

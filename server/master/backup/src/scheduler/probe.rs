@@ -1,4 +1,5 @@
-//! The probe of the backup location: every master lists, writes and reads there, so that a follower's fault shows before it leads.
+//! The probe of the backup location: every master lists, writes and reads there, so that a
+//! follower's fault shows before it leads.
 
 use std::sync::Arc;
 use std::time::Duration;

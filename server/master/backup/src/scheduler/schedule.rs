@@ -1,6 +1,8 @@
-//! Scheduled backups: the location's writer makes one whenever it is due, and prunes those of its own timeline.
+//! Scheduled backups: the location's writer makes one whenever it is due, and prunes those of its
+//! own timeline.
 //!
-//! A new writer takes the first pause from the catalog. From then on the monotonic clock measures the pauses.
+//! A new writer takes the first pause from the catalog. From then on the monotonic clock measures
+//! the pauses.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,21 +17,24 @@ use crate::status::BackupOperation;
 use crate::target_error::TargetErrorKind;
 use crate::{full, pruning, space};
 
-/// Where there is none yet, the first is made by a process of this age, or of one interval if that is shorter: a cluster that
-/// was made a moment ago holds nothing.
+/// Where there is none yet, the first is made by a process of this age, or of one interval if that
+/// is shorter: a cluster that was made a moment ago holds nothing.
 const FIRST: Duration = Duration::from_secs(60);
 /// A cluster beyond this term is not new, and its processes may never reach that age.
 const NEW_CLUSTER_TERMS: u64 = 10;
 /// Pause after the first failure; twice as long after each that follows.
 const RETRY: Duration = Duration::from_secs(5);
-/// The longest pause, unless backups are made more often: a store that is away for an hour is not asked more than it can bear.
+/// The longest pause, unless backups are made more often: a store that is away for an hour is not
+/// asked more than it can bear.
 const RETRY_MAX: Duration = Duration::from_secs(600);
-/// The interval between checks of the target during a transfer. Most transfers end before the first.
+/// The interval between checks of the target during a transfer. Most transfers end before the
+/// first.
 const PROBE_EVERY: Duration = Duration::from_secs(15);
 /// A backup that is further ahead of this master's clock has a wrong time, or the clock has.
 const SKEW_MAX_S: u64 = 5;
 
-/// A backup that has begun is finished even if another master becomes the writer: two backups do no harm.
+/// A backup that has begun is finished even if another master becomes the writer: two backups do no
+/// harm.
 pub(super) async fn run(context: Arc<BackupContext>) {
     let every = context.plan.every;
     let first_due = Instant::now() + every.min(FIRST);
@@ -117,7 +122,8 @@ async fn make(context: &BackupContext, has_failed: bool) -> Result<()> {
     Ok(())
 }
 
-/// Prunes before the backup if that would not fit. A bucket shows that only by a failure, which differs between stores.
+/// Prunes before the backup if that would not fit. A bucket shows that only by a failure, which
+/// differs between stores.
 async fn make_room(context: &BackupContext, timeline: &str, has_failed: bool) -> Result<()> {
     let mut bytes = space::backup_bytes(context.store.snapshot()).await?;
     if context.plan.has_history {
@@ -131,7 +137,8 @@ async fn make_room(context: &BackupContext, timeline: &str, has_failed: bool) ->
     context.space().await.check(bytes)
 }
 
-/// A transfer is retried for ten minutes before it fails. Meanwhile, this reports a target that does not answer.
+/// A transfer is retried for ten minutes before it fails. Meanwhile, this reports a target that
+/// does not answer.
 async fn report_outage(context: &BackupContext) -> ! {
     loop {
         tokio::time::sleep(PROBE_EVERY).await;
@@ -141,7 +148,8 @@ async fn report_outage(context: &BackupContext) -> ! {
     }
 }
 
-/// The time until a backup is due. The age of one from the future is unknown, so the next is due at once.
+/// The time until a backup is due. The age of one from the future is unknown, so the next is due at
+/// once.
 fn time_until_due(last_s: u64, every: Duration, now_s: u64) -> Duration {
     if last_s > now_s + SKEW_MAX_S {
         return Duration::ZERO;

@@ -1,4 +1,5 @@
-//! The properties: a restore equals the model or refuses, and it does not refuse what the catalog shows as covered.
+//! The properties: a restore equals the model or refuses, and it does not refuse what the catalog
+//! shows as covered.
 
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
@@ -192,7 +193,8 @@ pub async fn try_restores(world: &mut World, tally: &mut Tally) {
     }
 }
 
-/// The backups recover from whatever has happened, and after an orderly stop each directory alone restores everything.
+/// The backups recover from whatever has happened, and after an orderly stop each directory alone
+/// restores everything.
 pub async fn stop_and_restore(world: &mut World, tally: &mut Tally) {
     let scheduled = |world: &World, index| world.writers_report(index).unwrap().last_name;
     await_backup(world).await;

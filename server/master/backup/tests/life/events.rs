@@ -180,7 +180,8 @@ async fn drill(world: &mut World, tally: &mut Tally) {
     world.work(4, 3000).await;
 }
 
-/// The cluster is lost, and restored to its latest state or to any earlier moment, also of an ancestor.
+/// The cluster is lost, and restored to its latest state or to any earlier moment, also of an
+/// ancestor.
 async fn restore(world: &mut World, tally: &mut Tally) {
     world.cluster.masters.clear();
     world.pass(3000..9000).await;

@@ -1,7 +1,8 @@
-//! Seeded lives of a cluster: the shipped scheduler writes its backups, and restores are compared with a model.
+//! Seeded lives of a cluster: the shipped scheduler writes its backups, and restores are compared
+//! with a model.
 //!
-//! `TRIREME_BACKUP_SEEDS` sets the number of lives, and `TRIREME_BACKUP_SEED` the first seed. Time is simulated, and files are real.
-//! All masters share one clock.
+//! `TRIREME_BACKUP_SEEDS` sets the number of lives, and `TRIREME_BACKUP_SEED` the first seed. Time
+//! is simulated, and files are real. All masters share one clock.
 
 mod checks;
 mod events;
@@ -156,7 +157,8 @@ async fn a_location_that_refuses_files_loses_expired_backups() {
     let before = at_top();
     assert!(before.len() > 2);
 
-    // Like a full bucket, it reports space and refuses the next backups: directories are in their way.
+    // Like a full bucket, it reports space and refuses the next backups: directories are in their
+    // way.
     for time_s in world.now_s()..world.now_s() + 70 {
         let time =
             api_kinds::time::rfc3339(time_s.cast_signed() * 1_000_000).replace(['-', ':'], "");

@@ -1,4 +1,5 @@
-//! A restore that cannot give the newest state says so, and leaves a way to the sound one before it.
+//! A restore that cannot give the newest state says so, and leaves a way to the sound one before
+//! it.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! A cluster that is rolled back to a snapshot of its disks uses revisions again. No restore may mix its two histories.
+//! A cluster that is rolled back to a snapshot of its disks uses revisions again. No restore may
+//! mix its two histories.
 
 use rand::Rng;
 use trireme_backup::restore::RestoreError;

@@ -1,4 +1,5 @@
-//! The world of one seed: masters that run the shipped backup code on a simulated clock, and the model that follows them.
+//! The world of one seed: masters that run the shipped backup code on a simulated clock, and the
+//! model that follows them.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -81,7 +82,8 @@ pub fn target(directory: PathBuf) -> BackupTarget {
         .unwrap()
 }
 
-/// All files below a directory, in an order that the random part of a timeline's name does not change.
+/// All files below a directory, in an order that the random part of a timeline's name does not
+/// change.
 pub fn files(directory: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().path());
     let mut all: Vec<PathBuf> =
@@ -199,7 +201,8 @@ impl World {
         }
     }
 
-    /// Starts a cluster from a restored state, as `trireme snapshot restore` makes it. Returns the cluster that it replaces.
+    /// Starts a cluster from a restored state, as `trireme snapshot restore` makes it. Returns the
+    /// cluster that it replaces.
     pub async fn start_restored(&mut self, restored: RecoveredState) -> Cluster {
         let model = ModelState::of(&restored, &self.keyring()).unwrap();
         let mut contents = restored.contents;

@@ -1,4 +1,5 @@
-//! The identity of a caller: a user by token or by common name, an administrator's certificate, or unknown.
+//! The identity of a caller: a user by token or by common name, an administrator's certificate, or
+//! unknown.
 
 use std::sync::Arc;
 

@@ -19,7 +19,8 @@ use crate::dispatch::{RawMessage, TXN};
 use crate::grpc::{self, Body};
 use crate::status::Status;
 
-/// The largest message of a caller who is not known: a name with a password, or the keys of a watch.
+/// The largest message of a caller who is not known: a name with a password, or the keys of a
+/// watch.
 const UNKNOWN_MESSAGE_MAX: usize = 16 << 10;
 
 impl EtcdApi {
@@ -34,7 +35,8 @@ impl EtcdApi {
         }
     }
 
-    /// The caller of a new stream, and its largest message. Each request is answered by itself, also when the caller is unknown.
+    /// The caller of a new stream, and its largest message. Each request is answered by itself,
+    /// also when the caller is unknown.
     pub(crate) fn stream_caller(&self, caller: Caller) -> (Caller, usize) {
         let bytes_max = self.settings.message_max();
         let state = self.store.snapshot();
@@ -46,8 +48,8 @@ impl EtcdApi {
         }
     }
 
-    /// Answers a call if its caller has permission. Users are read as linearizably as the keys of the call: a permission that
-    /// was revoked is gone on every member.
+    /// Answers a call if its caller has permission. Users are read as linearizably as the keys of
+    /// the call: a permission that was revoked is gone on every member.
     pub(crate) async fn guarded<B>(self: Arc<Self>, parts: Parts, body: B) -> http::Response<Body>
     where
         B: http_body::Body<Data = Bytes> + Send + Unpin + 'static,
@@ -90,7 +92,8 @@ fn is_open(path: &str) -> bool {
         || matches!(path, "/etcdserverpb.Auth/Authenticate" | "/etcdserverpb.Auth/AuthStatus")
 }
 
-/// Whether a call is a serializable read: it does not wait for a quorum, so its check must not either.
+/// Whether a call is a serializable read: it does not wait for a quorum, so its check must not
+/// either.
 fn is_stale(path: &str, message: &Bytes) -> bool {
     path == "/etcdserverpb.KV/Range"
         && grpc::decode::<pb::RangeRequest>(message.clone())

@@ -1,7 +1,8 @@
 //! The service `etcdserverpb.Auth`: users, roles, and permissions on keys.
 //!
-//! While authentication is disabled, users and roles are stored but not checked. Once it is enabled, each call is checked
-//! against the users at that moment ([`guard`]). An administrator's certificate permits everything, in both cases.
+//! While authentication is disabled, users and roles are stored but not checked. Once it is
+//! enabled, each call is checked against the users at that moment ([`guard`]). An administrator's
+//! certificate permits everything, in both cases.
 
 mod access;
 mod cache;
@@ -113,7 +114,8 @@ impl EtcdApi {
         }
         let user = users.users.iter().find(|user| user.name == request.name);
         let hash = user.map(|user| user.password.clone()).unwrap_or_default();
-        // The check also runs for an unknown user, so that the response time does not reveal which users exist.
+        // The check also runs for an unknown user, so that the response time does not reveal which
+        // users exist.
         let is_right = password::verify(request.password, hash, self.settings.bcrypt_cost).await?;
         match user {
             Some(user) if is_right => Ok(pb::AuthenticateResponse {

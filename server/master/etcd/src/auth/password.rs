@@ -24,7 +24,8 @@ pub(super) async fn hash(password: String, cost: u32) -> Result<Bytes, Status> {
 pub(super) async fn verify(password: String, hash: Bytes, cost: u32) -> Result<bool, Status> {
     let check = move || {
         let is_hash = std::str::from_utf8(&hash).ok().filter(|hash| !hash.is_empty());
-        // A well-formed hash that no password has: verified for users without one, so that the time is the same.
+        // A well-formed hash that no password has: verified for users without one, so that the time
+        // is the same.
         let unmatchable = format!("$2a${cost:02}${}", ".".repeat(53));
         bcrypt::verify(password, is_hash.unwrap_or(&unmatchable)).unwrap_or(false)
             && is_hash.is_some()

@@ -22,7 +22,8 @@ fn find<'a>(store: &'a mut Store, name: &str) -> Result<&'a mut Role, Status> {
     Ok(&mut store.roles[index])
 }
 
-/// Whether the range of a permission is valid: a key, a non-empty interval, or all keys from one on.
+/// Whether the range of a permission is valid: a key, a non-empty interval, or all keys from one
+/// on.
 fn is_range(permission: &Permission) -> bool {
     let Permission { key, range_end, .. } = permission;
     !key.is_empty() && (range_end.is_empty() || key < range_end || range_end[..] == [0])
@@ -138,7 +139,8 @@ fn is_of(permission: &Permission, key: &Bytes, range_end: &Bytes) -> bool {
     permission.key == key && permission.range_end == range_end
 }
 
-/// Grants a permission, or changes its type if the role already has one on the same range. Permissions are sorted by key.
+/// Grants a permission, or changes its type if the role already has one on the same range.
+/// Permissions are sorted by key.
 fn grant(role: &mut Role, permission: &Permission) {
     let permissions = &mut role.key_permission;
     match permissions.iter_mut().find(|known| is_of(known, &permission.key, &permission.range_end))

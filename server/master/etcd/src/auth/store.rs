@@ -1,7 +1,8 @@
 //! The storage of users and roles: all of them in one value, under the empty key.
 //!
-//! No request of etcd's API can name that key, and no range includes it. Yet it is replicated, backed up and hashed as any
-//! other, also by earlier builds (`docs/decisions/api/etcd-users-and-roles.md`).
+//! No request of etcd's API can name that key, and no range includes it. Yet it is replicated,
+//! backed up and hashed as any other, also by earlier builds
+//! (`docs/decisions/api/etcd-users-and-roles.md`).
 
 use std::time::Instant;
 
@@ -27,7 +28,8 @@ impl EtcdApi {
         Ok((read(&state)?, Some(self.header(state.revision()))))
     }
 
-    /// Changes users or roles, and tries again after a concurrent change. `change` returns whether it changed anything.
+    /// Changes users or roles, and tries again after a concurrent change. `change` returns whether
+    /// it changed anything.
     pub(super) async fn change_users(
         &self,
         deadline: Instant,
@@ -40,7 +42,8 @@ impl EtcdApi {
             if !change(&mut store)? {
                 return Ok(Some(self.header(state.revision())));
             }
-            // As in etcd, enabling does not count: JSON Web Tokens that were signed in advance name the revision.
+            // As in etcd, enabling does not count: JSON Web Tokens that were signed in advance name
+            // the revision.
             if was_enabled || !store.enabled {
                 store.revision += 1;
             }

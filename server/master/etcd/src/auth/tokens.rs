@@ -1,6 +1,8 @@
-//! Users' tokens. They are signed and not stored, so every member can verify them. A new password invalidates them.
+//! Users' tokens. They are signed and not stored, so every member can verify them. A new password
+//! invalidates them.
 //!
-//! As in etcd, each use extends a simple token on the member that sees it, and a JSON Web Token has a fixed expiry.
+//! As in etcd, each use extends a simple token on the member that sees it, and a JSON Web Token has
+//! a fixed expiry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +18,8 @@ use serde_json::{Value, json};
 use crate::settings::{JwtKeys, Settings};
 use crate::status::{Code, Status};
 
-/// The claim that ties a JSON Web Token to a password. A token without it ends with any change of users or roles, as in etcd.
+/// The claim that ties a JSON Web Token to a password. A token without it ends with any change of
+/// users or roles, as in etcd.
 const PASSWORD_CLAIM: &str = "trireme_password_tag";
 
 /// Issues and verifies tokens.
@@ -67,7 +70,8 @@ impl Tokens {
         Ok(format!("{signed}.{}", BASE64.encode(keys.sign(signed.as_bytes()).ok_or(no_key)?)))
     }
 
-    /// Verifies a token and returns the name of its user. A simple token that `is_in_use` has not expired.
+    /// Verifies a token and returns the name of its user. A simple token that `is_in_use` has not
+    /// expired.
     pub(super) fn verify(
         &self,
         store: &Store,
@@ -152,7 +156,8 @@ fn signature(store: &Store, user: &User, expiry_s: u64) -> String {
     BASE64.encode(hmac::sign(&key(store), &signed_part(user, expiry_s)))
 }
 
-/// The claims of a JSON Web Token that is valid now. The configured algorithm counts, whichever the token names.
+/// The claims of a JSON Web Token that is valid now. The configured algorithm counts, whichever the
+/// token names.
 fn verified_claims(keys: &dyn JwtKeys, token: &str, now_s: u64) -> Option<Value> {
     let (signed, signature) = token.rsplit_once('.')?;
     if !keys.verify(signed.as_bytes(), &BASE64.decode(signature).ok()?) {

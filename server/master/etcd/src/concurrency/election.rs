@@ -1,4 +1,5 @@
-//! The Election service: campaign, proclaim, resign and leader. [`observe`](super::observe) has its stream.
+//! The Election service: campaign, proclaim, resign and leader. [`observe`](super::observe) has its
+//! stream.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -12,7 +12,8 @@ use crate::api::deadline;
 use crate::status::Status;
 
 impl EtcdApi {
-    /// Waits for the lock, until the client's timeout. A lease that holds the lock gets it again at once.
+    /// Waits for the lock, until the client's timeout. A lease that holds the lock gets it again at
+    /// once.
     pub(crate) async fn lock(
         self: &Arc<Self>,
         request: v3lockpb::LockRequest,

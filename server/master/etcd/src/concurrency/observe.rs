@@ -16,7 +16,8 @@ use crate::grpc::{self, Body, FrameStream, Requests};
 use crate::status::Status;
 
 impl EtcdApi {
-    /// Every leader from now on, with its values. Intermediate values may be skipped while the leader changes.
+    /// Every leader from now on, with its values. Intermediate values may be skipped while the
+    /// leader changes.
     pub(crate) fn observe(
         self: &Arc<Self>,
         request: &election::LeaderRequest,

@@ -1,5 +1,5 @@
-//! A queue of clients that wait for a lock or an election: keys below a prefix, each on its client's lease, ordered by create
-//! revision.
+//! A queue of clients that wait for a lock or an election: keys below a prefix, each on its
+//! client's lease, ordered by create revision.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -112,7 +112,8 @@ impl EtcdApi {
         })
     }
 
-    /// Waits until a key is the first of its queue. Returns the header of the response that showed it.
+    /// Waits until a key is the first of its queue. Returns the header of the response that showed
+    /// it.
     ///
     /// # Errors
     /// When the key is deleted, with its lease or by a client, or after the client's timeout.

@@ -1,7 +1,9 @@
-//! The JSON gateway: etcd's calls as POST requests with JSON bodies, for curl and for languages without gRPC.
+//! The JSON gateway: etcd's calls as POST requests with JSON bodies, for curl and for languages
+//! without gRPC.
 //!
-//! It works for every call: paths and message types come from the protocol's descriptors ([`routes`]). A request becomes a
-//! gRPC request ([`requests`]) that the API answers like any other, and its response becomes JSON ([`responses`]).
+//! It works for every call: paths and message types come from the protocol's descriptors
+//! ([`routes`]). A request becomes a gRPC request ([`requests`]) that the API answers like any
+//! other, and its response becomes JSON ([`responses`]).
 //!
 //! Source: grpc-gateway's documentation, and the responses of etcd 3.7.
 
@@ -42,7 +44,8 @@ pub(crate) fn is_gateway(path: &str) -> bool {
 }
 
 impl EtcdApi {
-    /// Answers a call whose requests are the messages of a WebSocket. Each line of the response is one message.
+    /// Answers a call whose requests are the messages of a WebSocket. Each line of the response is
+    /// one message.
     pub fn websocket_call(
         self: Arc<Self>,
         mut parts: Parts,
@@ -118,8 +121,8 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-/// Whether a browser sends this request for a page of another site. Such a page could otherwise write to a store on the same
-/// machine or network that listens in plain text.
+/// Whether a browser sends this request for a page of another site. Such a page could otherwise
+/// write to a store on the same machine or network that listens in plain text.
 fn is_cross_site(parts: &Parts) -> bool {
     let Some(origin) = parts.headers.get(ORIGIN) else { return false };
     let host = parts.headers.get(HOST).and_then(|host| host.to_str().ok());

@@ -17,11 +17,12 @@ use crate::grpc::{self, Body, FrameStream, LazyMessage, ResponseContent};
 use crate::status::{Code, Status};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
-/// A line of a stream is in one piece. The message and its JSON take about this many times its length.
+/// A line of a stream is in one piece. The message and its JSON take about this many times its
+/// length.
 const TRANSLATION_FACTOR: usize = 4;
 
-/// Translates a response. An error in the request's JSON takes precedence over the status of the call, which only follows
-/// from it.
+/// Translates a response. An error in the request's JSON takes precedence over the status of the
+/// call, which only follows from it.
 pub(super) async fn into_json(
     response: Response<Body>,
     route: &'static Route,
@@ -51,7 +52,8 @@ pub(super) async fn into_json(
         has_failed: false,
         _permit: permit,
     };
-    // The HTTP status depends on the first message: a stream that starts with an error fails as a whole.
+    // The HTTP status depends on the first message: a stream that starts with an error fails as a
+    // whole.
     match poll_fn(|cx| lines.poll_line(cx)).await {
         Some(Ok(first)) => respond(
             StatusCode::OK,
@@ -127,7 +129,8 @@ impl FrameStream for LongObject {
     }
 }
 
-/// The messages of a stream, one JSON line each. Each line is an HTTP chunk of its own, because etcd3gw parses by chunk.
+/// The messages of a stream, one JSON line each. Each line is an HTTP chunk of its own, because
+/// etcd3gw parses by chunk.
 struct JsonLines {
     /// Messages that are not translated yet.
     frames: Bytes,

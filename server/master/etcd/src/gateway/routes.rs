@@ -1,4 +1,5 @@
-//! The routes of the gateway: from HTTP paths to gRPC calls, as the options in the protocol's descriptors define them.
+//! The routes of the gateway: from HTTP paths to gRPC calls, as the options in the protocol's
+//! descriptors define them.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -56,7 +57,8 @@ fn paths_of(method: &MethodDescriptor, http: &ExtensionDescriptor) -> Vec<String
     }
 }
 
-/// The paths of an HTTP rule and its additional bindings. A method without the option has an empty rule.
+/// The paths of an HTTP rule and its additional bindings. A method without the option has an empty
+/// rule.
 fn paths(rule: &DynamicMessage) -> Vec<String> {
     let mut paths = Vec::new();
     if let Some(Value::String(post)) = rule.get_field_by_name("post").as_deref()

@@ -1,6 +1,8 @@
-//! Translates a long message from protobuf to JSON in pieces. Decoded whole, a message of short keys takes many times its length.
+//! Translates a long message from protobuf to JSON in pieces. Decoded whole, a message of short
+//! keys takes many times its length.
 //!
-//! It reads what this crate encodes: the items of a list are adjacent, and a chunk ends between two fields, at any depth.
+//! It reads what this crate encodes: the items of a list are adjacent, and a chunk ends between two
+//! fields, at any depth.
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};

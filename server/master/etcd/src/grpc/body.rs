@@ -21,7 +21,8 @@ const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 
 /// The messages of a streamed response, in frames.
 pub(crate) trait FrameStream: Send {
-    /// The next frames; `None` when the stream ends with success. Only a message of several MiB comes in parts.
+    /// The next frames; `None` when the stream ends with success. Only a message of several MiB
+    /// comes in parts.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>>;
 
     /// Whether clients take each HTTP chunk for a message.

@@ -29,7 +29,8 @@ pub(crate) fn frame(message: &[u8]) -> Bytes {
     framed.freeze()
 }
 
-/// Splits off the next message from frames that this process created, of any length, if it is complete.
+/// Splits off the next message from frames that this process created, of any length, if it is
+/// complete.
 pub(crate) fn unframe(frames: &mut Bytes) -> Option<Bytes> {
     let (prefix, _) = frames.split_first_chunk::<PREFIX_LEN>()?;
     let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;

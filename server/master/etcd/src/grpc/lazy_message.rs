@@ -1,7 +1,8 @@
 //! A response message whose keys and values are encoded as the client reads them.
 //!
-//! gRPC sends a range as one message of any size, and its length comes first. So the length is computed from the entries, and the
-//! message holds only pointers to them. Protobuf allows a message to be written in parts.
+//! gRPC sends a range as one message of any size, and its length comes first. So the length is
+//! computed from the entries, and the message holds only pointers to them. Protobuf allows a
+//! message to be written in parts.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -20,7 +20,8 @@ pub(crate) fn timeout(headers: &HeaderMap) -> Option<Duration> {
     })
 }
 
-/// Whether the client wants an error from a member without a leader (`WithRequireLeader` of etcd's client).
+/// Whether the client wants an error from a member without a leader (`WithRequireLeader` of etcd's
+/// client).
 pub(crate) fn require_leader(headers: &HeaderMap) -> bool {
     headers.get("hasleader").is_some_and(|value| value == "true")
 }

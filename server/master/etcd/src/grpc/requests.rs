@@ -20,7 +20,8 @@ const MESSAGE_TIME_LIMIT: Duration = Duration::from_secs(60);
 /// A message up to this length is not reserved: it is no more than what its call takes anyway.
 const UNCOUNTED_BYTES_MAX: usize = 4 << 10;
 
-/// The encoded message of a unary call. It is not copied when it arrives in one piece. The reservation covers a long one.
+/// The encoded message of a unary call. It is not copied when it arrives in one piece. The
+/// reservation covers a long one.
 pub(crate) async fn unary<B>(
     body: B,
     bytes_max: usize,
@@ -75,7 +76,8 @@ where
         Self { body, buffer: Bytes::new(), ended: false, bytes_max }
     }
 
-    /// The next message; `None` when the client has closed its side. The future may be dropped without losing a message.
+    /// The next message; `None` when the client has closed its side. The future may be dropped
+    /// without losing a message.
     pub(crate) async fn next<M: Message + Default>(&mut self) -> Option<Result<M, Status>> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
@@ -116,7 +118,8 @@ where
             self.buffer = data;
             return;
         }
-        // The buffer is unique, and grows in place, unless a message of the same piece is still in use.
+        // The buffer is unique, and grows in place, unless a message of the same piece is still in
+        // use.
         let held = std::mem::take(&mut self.buffer);
         let mut joined = held.try_into_mut().unwrap_or_else(|held| BytesMut::from(&held[..]));
         joined.extend_from_slice(&data);

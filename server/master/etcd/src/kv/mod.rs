@@ -142,7 +142,8 @@ impl EtcdApi {
                     .then(|| self.account().count(Stage::Data, bytes));
                 Ok(AppliedTxn { revision, result: TxnResult { succeeded, responses }, room })
             }
-            // It was applied while this member installed a Raft snapshot: its results are not known here.
+            // It was applied while this member installed a Raft snapshot: its results are not known
+            // here.
             Outcome::Txn { .. } => Err(Status::TIMEOUT),
             other => Err(Status::new(
                 Code::Internal,

@@ -16,7 +16,8 @@ use crate::grpc::LazyMessage;
 use crate::messages::KeyValueForm;
 use crate::status::Status;
 
-/// How long a serializable read waits for a revision that this member has not applied: some heartbeats.
+/// How long a serializable read waits for a revision that this member has not applied: some
+/// heartbeats.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl EtcdApi {
@@ -40,8 +41,9 @@ impl EtcdApi {
         Ok(response)
     }
 
-    /// The latest state, for a read at a revision. A serializable read may have a revision from another member that this one
-    /// has not applied yet, as the STM of etcd's client does. It is a future revision only if the leader confirms it.
+    /// The latest state, for a read at a revision. A serializable read may have a revision from
+    /// another member that this one has not applied yet, as the STM of etcd's client does. It is a
+    /// future revision only if the leader confirms it.
     pub(crate) async fn latest_for(
         &self,
         revision: Option<Revision>,
@@ -57,7 +59,8 @@ impl EtcdApi {
         Ok(confirmed.unwrap_or(latest))
     }
 
-    /// Reads a range at its revision. Of an old revision it keeps only the values that decide the result.
+    /// Reads a range at its revision. Of an old revision it keeps only the values that decide the
+    /// result.
     pub(super) async fn read_range(
         &self,
         read: &RangeRead,
@@ -92,7 +95,8 @@ impl EtcdApi {
         ))
     }
 
-    /// Reads an old revision of which little is returned. Of each page from disk it keeps what can be in the result.
+    /// Reads an old revision of which little is returned. Of each page from disk it keeps what can
+    /// be in the result.
     async fn read_in_pages(
         &self,
         read: &RangeRead,

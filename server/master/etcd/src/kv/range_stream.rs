@@ -1,4 +1,5 @@
-//! The streaming range request of etcd 3.7 (`RangeStream`): many messages of one revision, the last with the count.
+//! The streaming range request of etcd 3.7 (`RangeStream`): many messages of one revision, the last
+//! with the count.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};

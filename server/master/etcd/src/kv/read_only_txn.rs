@@ -9,7 +9,8 @@ use crate::status::Status;
 /// Evaluates a transaction, with the same result as applying it to this state.
 ///
 /// # Errors
-/// When it reads a compacted or a future revision, or the pointers of its ranges take more than `bytes_left`.
+/// When it reads a compacted or a future revision, or the pointers of its ranges take more than
+/// `bytes_left`.
 pub(super) fn evaluate(
     txn: &Txn,
     state: &Snapshot,

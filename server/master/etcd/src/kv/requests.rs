@@ -24,7 +24,8 @@ pub(super) fn delete(request: pb::DeleteRangeRequest) -> Delete {
     Delete { keys: KeyRange::etcd(request.key, request.range_end), want_previous: request.prev_kv }
 }
 
-/// Converts a valid range request. See [`sort_after_limit`] for one with a sort target but no order.
+/// Converts a valid range request. See [`sort_after_limit`] for one with a sort target but no
+/// order.
 pub(super) fn range(request: &pb::RangeRequest) -> RangeRead {
     let number = |signed: i64| u64::try_from(signed).unwrap_or(0);
     // No entry has revision 1: as in etcd, a negative upper bound excludes all.
@@ -48,8 +49,9 @@ pub(super) fn range(request: &pb::RangeRequest) -> RangeRead {
     }
 }
 
-/// The sorting of a range request with a sort target but no order; `None` for others. For such a request etcd reads one entry
-/// more than the limit in the order of keys, sorts these by the target, and drops the last.
+/// The sorting of a range request with a sort target but no order; `None` for others. For such a
+/// request etcd reads one entry more than the limit in the order of keys, sorts these by the
+/// target, and drops the last.
 pub(super) fn sort_after_limit(request: &pb::RangeRequest) -> Option<Sort> {
     let has_order =
         request.sort_order() != SortOrder::None || request.sort_target() == SortTarget::Key;
@@ -93,8 +95,8 @@ pub(crate) fn txn(
 
 fn op(op: &pb::RequestOp, is_compacted: &dyn Fn() -> bool) -> Result<Op, Status> {
     Ok(match op.request.as_ref().ok_or(Status::KEY_NOT_FOUND)? {
-        // As in etcd: a range request of its own reads the latest state, but one in a transaction fails as compacted.
-        // Before the first compaction, etcd's oldest revision is -1.
+        // As in etcd: a range request of its own reads the latest state, but one in a transaction
+        // fails as compacted. Before the first compaction, etcd's oldest revision is -1.
         Request::RequestRange(request)
             if request.revision < -1 || (request.revision == -1 && is_compacted()) =>
         {

@@ -87,7 +87,8 @@ impl WriteSet {
     fn of(branch: &[pb::RequestOp]) -> Result<Self, Status> {
         let mut writes = Self::default();
         for op in branch {
-            // etcd's check takes the end `\0` literally, so a deletion up to the last key conflicts with no put.
+            // etcd's check takes the end `\0` literally, so a deletion up to the last key conflicts
+            // with no put.
             if let Some(Request::RequestDeleteRange(request)) = &op.request
                 && request.range_end[..] != [0]
             {

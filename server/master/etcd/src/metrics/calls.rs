@@ -13,7 +13,8 @@ use super::page::MetricsPage;
 use crate::grpc::{self, Body, FrameStream};
 use crate::status::{Code, Status};
 
-/// Service, type and methods, the most frequent first. Other paths are not counted, so clients cannot add labels.
+/// Service, type and methods, the most frequent first. Other paths are not counted, so clients
+/// cannot add labels.
 const METHODS: [(&str, &str, &str); 12] = [
     ("etcdserverpb.KV", "unary", "Range Txn Put DeleteRange Compact"),
     ("etcdserverpb.KV", "server_stream", "RangeStream"),

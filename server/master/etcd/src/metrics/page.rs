@@ -32,8 +32,8 @@ impl MetricsPage {
         self.line("", labels, &value);
     }
 
-    /// Writes a histogram of the current family, in seconds. A bucket is its bound in microseconds and its own count; the last
-    /// bound is `u64::MAX`.
+    /// Writes a histogram of the current family, in seconds. A bucket is its bound in microseconds
+    /// and its own count; the last bound is `u64::MAX`.
     pub fn durations(&mut self, labels: &str, buckets: &[(u64, u64)], sum_us: u64) {
         let mut total = 0;
         for &(bound_us, count) in buckets {

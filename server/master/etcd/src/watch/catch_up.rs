@@ -15,7 +15,8 @@ use crate::status::Status;
 /// The approximate number of events read at once.
 const EVENTS_MAX: usize = 512;
 
-/// Sends a watch the events after `after`, and hands it over to the hub once it has reached the hub's position.
+/// Sends a watch the events after `after`, and hands it over to the hub once it has reached the
+/// hub's position.
 pub(super) async fn run(
     hub: Arc<WatchHub>,
     store: Arc<dyn Store>,

@@ -19,7 +19,8 @@ use crate::status::Status;
 /// The approximate number of events read at once.
 const EVENTS_MAX: usize = 1024;
 
-/// Clients get a revision in one piece. Its events may take one part in this many of a master's memory.
+/// Clients get a revision in one piece. Its events may take one part in this many of a master's
+/// memory.
 const REVISION_MEMORY_SHARE: usize = 8;
 
 /// Follows the store's events and passes them to the synced watches.
@@ -48,15 +49,17 @@ pub(crate) struct WatchCounts {
 
 #[derive(Default)]
 struct HubState {
-    /// All events up to this revision have been passed to the synced watches. It is outdated while there are none: see
-    /// [`WatchHub::position`].
+    /// All events up to this revision have been passed to the synced watches. It is outdated while
+    /// there are none: see [`WatchHub::position`].
     position: Revision,
     index: Index,
     stopped: bool,
-    /// The watches that have pending events, and the size of those. They stay between the parts of a large revision.
+    /// The watches that have pending events, and the size of those. They stay between the parts of
+    /// a large revision.
     matched: Vec<Arc<Watcher>>,
     matched_bytes: usize,
-    /// The last revision that came in parts. A watch that lacks it cannot join, because it would miss the first parts.
+    /// The last revision that came in parts. A watch that lacks it cannot join, because it would
+    /// miss the first parts.
     partial_revision: Revision,
 }
 
@@ -110,7 +113,8 @@ impl WatchHub {
             };
             match self.publish_all(cursor).await {
                 Ok(()) => {}
-                // A Raft snapshot replaced events that were not read yet: each watch finds out whether it missed any.
+                // A Raft snapshot replaced events that were not read yet: each watch finds out
+                // whether it missed any.
                 Err(WatchError::Compacted { floor, .. }) => self.skip_to(floor),
                 Err(WatchError::Stopping(_)) => return self.stop(),
             }
@@ -150,8 +154,8 @@ impl WatchHub {
         state.position
     }
 
-    /// Passes events to the watches that they match. A watch with a slow stream becomes unsynced. Returns false when no
-    /// synced watch is left.
+    /// Passes events to the watches that they match. A watch with a slow stream becomes unsynced.
+    /// Returns false when no synced watch is left.
     fn publish(self: &Arc<Self>, batch: EventBatch) -> bool {
         let state = &mut *self.state.lock();
         let before = state.position;
@@ -214,7 +218,8 @@ impl WatchHub {
         }
     }
 
-    /// Takes over a watch that has all events up to `position`. Returns false when the hub is already ahead.
+    /// Takes over a watch that has all events up to `position`. Returns false when the hub is
+    /// already ahead.
     pub(super) fn join(&self, watcher: &Arc<Watcher>, position: Revision) -> bool {
         let mut state = self.state.lock();
         if state.stopped {
@@ -244,8 +249,8 @@ impl WatchHub {
         }
     }
 
-    /// Runs `work` at the hub's position, with no event in flight: a response that it queues is after all events up to the
-    /// position, and before all others.
+    /// Runs `work` at the hub's position, with no event in flight: a response that it queues is
+    /// after all events up to the position, and before all others.
     pub(super) fn at_position<T>(&self, work: impl FnOnce(Revision) -> T) -> T {
         let mut state = self.state.lock();
         work(self.position(&mut state))

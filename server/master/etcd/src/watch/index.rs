@@ -1,4 +1,5 @@
-//! The index of synced watches: finds those that match an event, by key or by the common prefix of their keys.
+//! The index of synced watches: finds those that match an event, by key or by the common prefix of
+//! their keys.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

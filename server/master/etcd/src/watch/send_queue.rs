@@ -19,11 +19,13 @@ use crate::headers::Headers;
 use crate::messages::{WireEvent, field_len, signed};
 use crate::status::Status;
 
-/// The size up to which events share a message: that of etcd's fragments, and half of what gRPC's clients accept by default.
+/// The size up to which events share a message: that of etcd's fragments, and half of what gRPC's
+/// clients accept by default.
 const MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// The approximate size of a chunk of messages that are sent together.
 const CHUNK_BYTES: usize = 64 << 10;
-/// The queued bytes above which a stream is slow: its watches become unsynced, so that the queue stays bounded.
+/// The queued bytes above which a stream is slow: its watches become unsynced, so that the queue
+/// stays bounded.
 const QUEUED_BYTES_MAX: usize = 4 << 20;
 /// The queued responses above which a stream is slow.
 const QUEUED_ITEMS_MAX: usize = 16_384;
@@ -126,7 +128,8 @@ impl SendQueue {
         state.closed || (state.bytes < QUEUED_BYTES_MAX && state.items.len() < QUEUED_ITEMS_MAX)
     }
 
-    /// Whether the client keeps sending requests without reading their responses. Each of its watches may have a few.
+    /// Whether the client keeps sending requests without reading their responses. Each of its
+    /// watches may have a few.
     pub(super) fn is_flooded(&self, watches: usize) -> bool {
         self.state.lock().items.len() > 2 * (QUEUED_ITEMS_MAX + watches)
     }
@@ -289,7 +292,8 @@ impl QueueState {
     }
 }
 
-/// The number of events in the next message, at least one, and their length. Only a watch that takes fragments gets part of a revision.
+/// The number of events in the next message, at least one, and their length. Only a watch that
+/// takes fragments gets part of a revision.
 fn next_message_size(events: &[Arc<Event>], watcher: &Watcher) -> (usize, usize) {
     const HEAD_BYTES: usize = 128;
     let mut bytes = 0;

@@ -26,9 +26,11 @@ use crate::status::Status;
 
 /// How long a stream that requires a leader continues without one: an election usually takes less.
 const LEADERLESS_MAX: Duration = Duration::from_secs(2);
-/// The id in progress notifications of a whole stream, and for a watch that was refused: etcd's `InvalidWatchID`.
+/// The id in progress notifications of a whole stream, and for a watch that was refused: etcd's
+/// `InvalidWatchID`.
 const INVALID_WATCH_ID: i64 = -1;
-/// A watch with its places in the stream and the index, and the task that it has while it is unsynced.
+/// A watch with its places in the stream and the index, and the task that it has while it is
+/// unsynced.
 const WATCH_BYTES: usize = 2 << 10;
 
 impl EtcdApi {
@@ -83,7 +85,8 @@ struct RequestStream {
     queue: Arc<SendQueue>,
     watches: HashMap<i64, Arc<Watcher>>,
     next_id: i64,
-    /// Whether a progress notification for the whole stream is due, once all its watches have started and are synced.
+    /// Whether a progress notification for the whole stream is due, once all its watches have
+    /// started and are synced.
     progress_requested: bool,
     caller: Caller,
 }
@@ -273,7 +276,8 @@ impl RequestStream {
         self.api.hub.counts.watches.fetch_sub(1, Ordering::Relaxed);
     }
 
-    /// Sends the requested progress of the whole stream, once all its watches have started and are synced.
+    /// Sends the requested progress of the whole stream, once all its watches have started and are
+    /// synced.
     fn send_requested_progress(&mut self) {
         if !self.progress_requested {
             return;

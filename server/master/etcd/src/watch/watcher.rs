@@ -19,7 +19,8 @@ pub(super) struct Watcher {
     pub(super) keys: KeyRange,
     /// The first revision to send.
     pub(super) start: Revision,
-    /// The lowest revision of a progress notification. Clients resume from it, so a lower one would bring them earlier events.
+    /// The lowest revision of a progress notification. Clients resume from it, so a lower one would
+    /// bring them earlier events.
     pub(super) progress_min: AtomicU64,
     pub(super) without_puts: bool,
     pub(super) without_deletions: bool,

@@ -42,7 +42,8 @@ async fn calls_accept_and_return_json() {
     let found = json!({ "kvs": [kv], "count": "1" });
     check("/v3/kv/range", r#"{"key":"Zm9v"}"#, found.clone()).await;
     check("/v3beta/kv/range", r#"{"key":"Zm9v"}"#, found.clone()).await;
-    // Names in either spelling, numbers as such or as strings, enums by name or number; what is unknown is passed over.
+    // Names in either spelling, numbers as such or as strings, enums by name or number; what is
+    // unknown is passed over.
     check(
         "/v3/kv/range",
         r#"{"key":"AA==","rangeEnd":"AA==","limit":"5","sort_order":1,"x":{}}"#,

@@ -10,7 +10,8 @@ use tests_solo::{FollowerStore, Solo};
 
 use crate::client::{TestServer, failed, status_of};
 
-/// As etcd's transactional memory reads: everything at the revision of its first read, at whichever member.
+/// As etcd's transactional memory reads: everything at the revision of its first read, at whichever
+/// member.
 #[tokio::test]
 async fn serializable_read_waits_for_a_known_revision() {
     let store = Solo::new();

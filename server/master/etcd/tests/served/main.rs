@@ -1,4 +1,5 @@
-//! Tests of the etcd API over a store in one process, as clients use it: framed messages in, frames and trailers out.
+//! Tests of the etcd API over a store in one process, as clients use it: framed messages in, frames
+//! and trailers out.
 
 mod client;
 mod elections;

@@ -18,7 +18,8 @@ use super::report::{self, MasterReport};
 /// The path of the report.
 pub const PATH: &str = "/trireme/cluster";
 
-/// A master that does not answer within this is shown as unreachable. TCP, TLS and two calls take four round trips of up to 300 ms.
+/// A master that does not answer within this is shown as unreachable. TCP, TLS and two calls take
+/// four round trips of up to 300 ms.
 const ANSWER_LIMIT: Duration = Duration::from_millis(1500);
 
 /// What [`PATH`] answers.

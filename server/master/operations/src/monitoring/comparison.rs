@@ -31,7 +31,8 @@ impl fmt::Display for SettingDifference {
     }
 }
 
-/// The digests that can be compared, by master: those of the most common keyring, because they are keyed.
+/// The digests that can be compared, by master: those of the most common keyring, because they are
+/// keyed.
 pub fn comparable(cluster: &ClusterReport) -> BTreeMap<&str, &Digests> {
     let mut by_keyring: BTreeMap<&str, BTreeMap<&str, &Digests>> = BTreeMap::new();
     for report in cluster.members.iter().filter_map(|member| member.report.as_ref()) {
@@ -60,7 +61,8 @@ pub fn differences(cluster: &ClusterReport) -> Vec<SettingDifference> {
     found
 }
 
-/// Puts the digests into this master's report. Returns the task that compares them with the others', for the log and a metric.
+/// Puts the digests into this master's report. Returns the task that compares them with the
+/// others', for the log and a metric.
 pub fn start(
     master: Arc<MasterStatus>,
     mut given: Vec<GivenSetting>,

@@ -1,4 +1,5 @@
-//! The history of a member over the last quarter of an hour: a sample a second, and every change of leader.
+//! The history of a member over the last quarter of an hour: a sample a second, and every change of
+//! leader.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +14,8 @@ const SAMPLES_MAX: usize = 900;
 /// Changes of leader kept: more than a healthy cluster has in that time.
 const CHANGES_MAX: usize = 64;
 
-/// What a member did within one second. Durations are microseconds, rates per second; quantiles are 0 when nothing happened.
+/// What a member did within one second. Durations are microseconds, rates per second; quantiles are
+/// 0 when nothing happened.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Sample {

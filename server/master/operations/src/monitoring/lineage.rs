@@ -1,6 +1,8 @@
-//! The lineage route, by which nodes and masters tell clusters apart, and the leader's search for other clusters.
+//! The lineage route, by which nodes and masters tell clusters apart, and the leader's search for
+//! other clusters.
 //!
-//! GET needs no certificate: a node takes a refusal for an earlier release, and would then use a cluster that has revoked it.
+//! GET needs no certificate: a node takes a refusal for an earlier release, and would then use a
+//! cluster that has revoked it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -83,7 +85,8 @@ async fn receive(
     )))
 }
 
-/// While this master leads, looks for other clusters at its members' addresses. A restore in place or a recovery puts one there.
+/// While this master leads, looks for other clusters at its members' addresses. A restore in place
+/// or a recovery puts one there.
 pub async fn search(master: Arc<MasterStatus>) {
     let mut status = master.node.status();
     while let Ok(now) = status.wait_for(|status| status.leads).await.map(|status| status.clone()) {

@@ -1,4 +1,5 @@
-//! The status of this master: metrics and reports of the member, its API, its manager and its backups.
+//! The status of this master: metrics and reports of the member, its API, its manager and its
+//! backups.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ use super::other_clusters::OtherClusters;
 use super::report::{ManagerReport, MasterReport};
 use super::{sampler, store};
 
-/// What the manager counts. Behind a trait, so that a change to a controller does not compile this crate again.
+/// What the manager counts. Behind a trait, so that a change to a controller does not compile this
+/// crate again.
 pub trait ManagerMetrics: Send + Sync {
     /// Adds its metrics.
     fn register(&self, registry: &mut Registry);

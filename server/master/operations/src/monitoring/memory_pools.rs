@@ -1,7 +1,8 @@
 //! The pools of a master's memory: their sizes, their metric, and the last guard.
 //!
-//! Sizes follow the memory limit. The guard compares the heap with that limit, because the pools count estimates, and a snapshot
-//! that is being installed takes a second copy of the store. Near the limit the cache is dropped, and clients get less room.
+//! Sizes follow the memory limit. The guard compares the heap with that limit, because the pools
+//! count estimates, and a snapshot that is being installed takes a second copy of the store. Near
+//! the limit the cache is dropped, and clients get less room.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -25,17 +26,20 @@ const GROWTH_BYTES_PER_MS: u64 = 512 << 10;
 const PAUSE_MIN_MS: u64 = 50;
 /// The pages of the program that a busy master needs beside its heap.
 const CODE_BYTES: u64 = 32 << 20;
-/// Pressure begins and ends at these percentages of the rest. They differ by the size of the cache, so that dropping it does not end
-/// the pressure.
+/// Pressure begins and ends at these percentages of the rest. They differ by the size of the cache,
+/// so that dropping it does not end the pressure.
 const PRESSURE_BEGINS_PERCENT: u64 = 85;
 const PRESSURE_ENDS_PERCENT: u64 = 75;
 /// Above this percentage, slow readers are disconnected.
 const CRITICAL_PERCENT: u64 = 92;
-/// A low budget leaves the cache this much: enough for the schemas and workloads of a small cluster.
+/// A low budget leaves the cache this much: enough for the schemas and workloads of a small
+/// cluster.
 const CACHE_BYTES_MIN: u64 = 16 << 20;
-/// Under pressure the cache keeps this fraction of its size, for the schemas and policies that every request needs.
+/// Under pressure the cache keeps this fraction of its size, for the schemas and policies that
+/// every request needs.
 const PRESSURE_CACHE_DIVISOR: u64 = 8;
-/// Idle connections are closed only for a shortage that lasts this long: stalled readers go first, and bursts end.
+/// Idle connections are closed only for a shortage that lasts this long: stalled readers go first,
+/// and bursts end.
 const LASTING_SHORTAGE: Duration = Duration::from_secs(30);
 
 /// The recent capacities of the pool of requests.
@@ -88,7 +92,8 @@ impl MemoryPools {
     /// Its description.
     pub const SHORTAGE_HELP: &str = "Memory of the client that held most, for five minutes after a refusal or a closed connection";
 
-    /// Sizes the pools for as long as it runs. It also keeps the limit in the member's metrics, from where the leader gets it.
+    /// Sizes the pools for as long as it runs. It also keeps the limit in the member's metrics,
+    /// from where the leader gets it.
     pub async fn guard(self, shares_machine: bool) {
         let mut share = MemoryShare::default();
         let mut recent = RecentCapacity::default();
@@ -164,8 +169,9 @@ impl MemoryPools {
         is_under_pressure
     }
 
-    /// 25 % of the memory beyond the base, and what the store does not use of its 40 %, as far as the heap has room for that.
-    /// Only the heap limits connections and watches, so that a store which fills closes none.
+    /// 25 % of the memory beyond the base, and what the store does not use of its 40 %, as far as
+    /// the heap has room for that. Only the heap limits connections and watches, so that a store
+    /// which fills closes none.
     fn request_pool(&self, heap_bytes: u64) -> PoolSize {
         let budget = default_budget(self.limit());
         let nominal = budget / 8 * 5;
@@ -185,7 +191,8 @@ impl MemoryPools {
         }
     }
 
-    /// The label, escaped, and the value of the metric of shortages. Without one they are empty and zero.
+    /// The label, escaped, and the value of the metric of shortages. Without one they are empty and
+    /// zero.
     pub fn shortage(&self) -> (String, u64) {
         let Some(shortage) = self.requests.shortage() else { return (String::new(), 0) };
         (
@@ -218,7 +225,8 @@ impl MemoryPools {
         ]
     }
 
-    /// 10 % of the memory beyond the base, where the store has 40 %. A lower budget says that less memory is free, and lowers this too.
+    /// 10 % of the memory beyond the base, where the store has 40 %. A lower budget says that less
+    /// memory is free, and lowers this too.
     fn cache_bytes(&self) -> u64 {
         let by_budget = self
             .node

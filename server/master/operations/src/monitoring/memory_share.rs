@@ -1,7 +1,8 @@
 //! A master's share of the memory, on a machine that runs all masters.
 //!
-//! The share shrinks when masters are added, or upgraded from a release that did not divide. That must not make the store full,
-//! so the masters keep the memory that the cluster has recorded until the store fits in the new share.
+//! The share shrinks when masters are added, or upgraded from a release that did not divide. That
+//! must not make the store full, so the masters keep the memory that the cluster has recorded until
+//! the store fits in the new share.
 
 use raft_node::Node;
 use raft_state::ClusterSetting;

@@ -1,6 +1,8 @@
-//! Monitoring: `/metrics` for Prometheus, and `/trireme/…` as JSON for `trireme top`, `/ui` and `./x status`.
+//! Monitoring: `/metrics` for Prometheus, and `/trireme/…` as JSON for `trireme top`, `/ui` and
+//! `./x status`.
 //!
-//! For administrators, other masters, clients in `system:monitoring`, and users whom a role gives the path.
+//! For administrators, other masters, clients in `system:monitoring`, and users whom a role gives
+//! the path.
 
 pub mod cluster;
 pub mod comparison;

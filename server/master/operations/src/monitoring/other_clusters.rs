@@ -1,6 +1,8 @@
-//! News of other clusters that have this cluster's CA, such as old masters that run again after a restore.
+//! News of other clusters that have this cluster's CA, such as old masters that run again after a
+//! restore.
 //!
-//! It feeds only a metric and `trireme doctor`. A master never acts on it, so that no drill, clone or node can stop a cluster.
+//! It feeds only a metric and `trireme doctor`. A master never acts on it, so that no drill, clone
+//! or node can stop a cluster.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -31,7 +31,8 @@ pub struct MasterReport {
     pub leads: bool,
     /// Whether it serves.
     pub ready: bool,
-    /// Whether it has heard of a quorum within two election timeouts. Releases up to 0.4.0 do not say.
+    /// Whether it has heard of a quorum within two election timeouts. Releases up to 0.4.0 do not
+    /// say.
     pub hears_quorum: Option<bool>,
     /// The leader's id, as far as it knows.
     pub leader: Option<u64>,

@@ -1,4 +1,5 @@
-//! The store's size by resource and namespace, which tells an operator what fills the memory budget.
+//! The store's size by resource and namespace, which tells an operator what fills the memory
+//! budget.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -7,10 +8,12 @@ use std::time::Instant;
 use raft_state::Snapshot;
 use raft_state::store::memory_budget::entry_bytes;
 
-/// Only the largest groups become time series. Any group with a fiftieth of the store is among them.
+/// Only the largest groups become time series. Any group with a fiftieth of the store is among
+/// them.
 const GROUPS_MAX: usize = 50;
 
-/// A count visits every entry. It is reused for so many times its duration, so that scrapes take at most 1% of a core.
+/// A count visits every entry. It is reused for so many times its duration, so that scrapes take at
+/// most 1% of a core.
 const REUSE_FACTOR: u32 = 100;
 
 /// The longest name in Kubernetes. Keys of etcd's API may be far longer.

@@ -1,4 +1,5 @@
-//! The routes of a master that has no usable data, and waits for a quorum to add it. It has no store, and only says what is wrong.
+//! The routes of a master that has no usable data, and waits for a quorum to add it. It has no
+//! store, and only says what is wrong.
 
 use std::sync::Arc;
 

@@ -1,7 +1,9 @@
-//! The web page at `/ui`: files in the binary, without a build step and without anything from other servers.
+//! The web page at `/ui`: files in the binary, without a build step and without anything from other
+//! servers.
 //!
-//! Its script reads the API and `/trireme/…` as the user: by the browser's certificate, or by a token that the user gave to the page.
-//! Without either, the page says how to sign in. The files are public: they hold nothing of the cluster.
+//! Its script reads the API and `/trireme/…` as the user: by the browser's certificate, or by a
+//! token that the user gave to the page. Without either, the page says how to sign in. The files
+//! are public: they hold nothing of the cluster.
 
 use axum::Router;
 use axum::extract::{Path, Request};

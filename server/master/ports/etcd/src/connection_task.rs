@@ -1,7 +1,9 @@
-//! One task for an HTTP/2 connection and all calls on it, so that answers that are ready together leave in one write.
+//! One task for an HTTP/2 connection and all calls on it, so that answers that are ready together
+//! leave in one write.
 //!
-//! With a task for each call, a batch of outcomes wakes each call on its own, each call wakes the connection when it has its
-//! answer, and the connection writes one answer at a time: a system call, and two switches of tasks, for each.
+//! With a task for each call, a batch of outcomes wakes each call on its own, each call wakes the
+//! connection when it has its answer, and the connection writes one answer at a time: a system
+//! call, and two switches of tasks, for each.
 //!
 //! Calls of one connection do not run in parallel: a call with much to do hands it to another task.
 
@@ -42,8 +44,9 @@ pub struct ConnectionTask<C> {
     wakeup: Arc<Wakeup>,
 }
 
-/// Calls and connection wake each other all the time. The runtime would answer each such wake-up by waking another thread, which
-/// finds nothing to do. So the runtime hears only of those that come while the task does not run.
+/// Calls and connection wake each other all the time. The runtime would answer each such wake-up by
+/// waking another thread, which finds nothing to do. So the runtime hears only of those that come
+/// while the task does not run.
 #[derive(Default)]
 struct Wakeup {
     is_woken: AtomicBool,
@@ -93,7 +96,8 @@ impl<C: Future + Unpin> Future for ConnectionTask<C> {
 impl<C: Future + Unpin> ConnectionTask<C> {
     fn poll_all(&mut self, cx: &mut Context<'_>) -> Poll<C::Output> {
         loop {
-            // A task's share of turns is for what reads sockets: a call that was refused its turn would only be asked again.
+            // A task's share of turns is for what reads sockets: a call that was refused its turn
+            // would only be asked again.
             let mut next = std::pin::pin!(unconstrained(std::future::poll_fn(|cx| {
                 while let Poll::Ready(Some(())) = self.running.poll_next_unpin(cx) {}
                 Poll::<()>::Pending
@@ -117,8 +121,8 @@ mod tests {
 
     use super::*;
 
-    /// What is answered at once is written at once, however many calls it is; and a call that answers later wakes the
-    /// connection.
+    /// What is answered at once is written at once, however many calls it is; and a call that
+    /// answers later wakes the connection.
     #[tokio::test]
     async fn calls_that_are_ready_together_are_answered_in_one_poll() {
         let calls = CallExecutor::default();

@@ -1,7 +1,7 @@
 //! The etcd port: sockets and TLS under the API of `server_etcd`.
 //!
-//! All of it runs for every connection or call. The server's future is boxed, so hyper's generic code and the calls are compiled here,
-//! at this crate's level of optimisation, and in no caller.
+//! All of it runs for every connection or call. The server's future is boxed, so hyper's generic
+//! code and the calls are compiled here, at this crate's level of optimisation, and in no caller.
 
 mod connection_task;
 mod counted;
@@ -50,8 +50,8 @@ const ADMINISTRATORS: &str = "system:masters";
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// Headers of a request together. Go's servers take 1 MB.
 const HEADERS_MAX: u32 = 1 << 20;
-/// How long a connection of HTTP/1.1 may be silent between two requests. etcd sets no limit, and a client whose pool keeps
-/// connections for minutes must not find them closed.
+/// How long a connection of HTTP/1.1 may be silent between two requests. etcd sets no limit, and a
+/// client whose pool keeps connections for minutes must not find them closed.
 const SILENCE_MAX: Duration = Duration::from_secs(3600);
 /// How long calls in flight may go on once the port is told to close.
 const DRAIN_LIMIT: Duration = Duration::from_secs(3);
@@ -74,8 +74,9 @@ impl EtcdPort {
         Self { listener, tls, audience }
     }
 
-    /// Binds a master's port: `https://host:port` asks every client for a certificate of the cluster's CA; `http://host:port` asks
-    /// for nothing, and is only for a store without Kubernetes.
+    /// Binds a master's port: `https://host:port` asks every client for a certificate of the
+    /// cluster's CA; `http://host:port` asks for nothing, and is only for a store without
+    /// Kubernetes.
     ///
     /// # Errors
     /// When the URL is none, plain text is not allowed, or the port is taken.
@@ -318,7 +319,8 @@ where
     builder
         .http2()
         .timer(TokioTimer::new())
-        // As etcd's servers: clients put all they do on one connection, and cancel watches by the thousand.
+        // As etcd's servers: clients put all they do on one connection, and cancel watches by the
+        // thousand.
         .max_concurrent_streams(streams_max)
         .max_pending_accept_reset_streams(Some(1 << 16))
         .max_local_error_reset_streams(None)

@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio_util::either::Either;
 
-/// The pause after an error of `accept`: file descriptors have run out, until other connections end.
+/// The pause after an error of `accept`: file descriptors have run out, until other connections
+/// end.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// A connection of a [`Listener`].

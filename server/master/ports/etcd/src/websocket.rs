@@ -97,7 +97,8 @@ async fn serve(api: Arc<EtcdApi>, parts: Parts, upgrade: OnUpgrade) -> Result<()
     }
 }
 
-/// A response ends with a line or with the body. The chunks of a long one become the fragments of one message.
+/// A response ends with a line or with the body. The chunks of a long one become the fragments of
+/// one message.
 async fn send_responses<S: Sink<Message> + Unpin>(
     mut body: impl hyper::body::Body<Data = Bytes, Error = Infallible> + Unpin,
     outgoing: &mut S,

@@ -5,7 +5,8 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::map_request;
 
-/// Calls that change nothing and give out no key and no backup: their verb is `get`, that of all others `post`.
+/// Calls that change nothing and give out no key and no backup: their verb is `get`, that of all
+/// others `post`.
 const READS: [&str; 8] = [
     "Cluster/Authority",
     "Cluster/ListRevocations",
@@ -17,7 +18,8 @@ const READS: [&str; 8] = [
     "Store/Watch",
 ];
 
-/// Marks the calls of `trireme.v1` for the audit. Those of `Objects` do not come here: they pass the API's own filters.
+/// Marks the calls of `trireme.v1` for the audit. Those of `Objects` do not come here: they pass
+/// the API's own filters.
 pub fn mark_audited(router: Router) -> Router {
     router.layer(map_request(mark))
 }

@@ -1,5 +1,5 @@
-//! Requests compressed with gzip. They are inflated before tonic reads them, so that limits and allowances count their real size.
-//! Responses are not compressed.
+//! Requests compressed with gzip. They are inflated before tonic reads them, so that limits and
+//! allowances count their real size. Responses are not compressed.
 
 use std::io::Read;
 

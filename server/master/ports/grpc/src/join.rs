@@ -1,7 +1,8 @@
 //! `Cluster.Join`: who may become a member, and the keys that a member gets.
 //!
-//! Two things make a member: a member's certificate of the cluster's CA on the connection itself, and a join token. The group of
-//! an identity does not, for other authenticators can name any group.
+//! Two things make a member: a member's certificate of the cluster's CA on the connection itself,
+//! and a join token. The group of an identity does not, for other authenticators can name any
+//! group.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -32,8 +33,8 @@ pub struct JoinCredentials {
     pub keyring: Arc<Keyring>,
 }
 
-/// Refuses a call that leads to the cluster's keys, unless an administrator makes it with a certificate of the cluster's CA. The
-/// keys outlast whatever another authenticator has granted.
+/// Refuses a call that leads to the cluster's keys, unless an administrator makes it with a
+/// certificate of the cluster's CA. The keys outlast whatever another authenticator has granted.
 pub(super) fn require_certified_administrator<T>(
     request: &Request<T>,
     what: &str,
@@ -104,14 +105,16 @@ pub(super) async fn join(
     })
 }
 
-/// Whether a certificate is that of the member that asks. No client becomes another member by it, and no read replica a master.
+/// Whether a certificate is that of the member that asks. No client becomes another member by it,
+/// and no read replica a master.
 fn is_own(certificate: &Certificate, request: &v1::JoinRequest) -> bool {
     certificate.is_for_kind(request.replica)
         && certificate.user == request.name
         && certificate.not_after_s >= now_us() / 1_000_000
 }
 
-/// Whether the member's own certificate is not enough. Fails when the request has no token then, or no token helps.
+/// Whether the member's own certificate is not enough. Fails when the request has no token then, or
+/// no token helps.
 async fn needs_token(
     node: &Node,
     own: Option<&Certificate>,
@@ -171,7 +174,8 @@ impl CheckedToken {
         Ok(Self { shown, stored, metadata })
     }
 
-    /// Uses the token up, adds the member with this public key, and revokes the certificates of an earlier machine of its name.
+    /// Uses the token up, adds the member with this public key, and revokes the certificates of an
+    /// earlier machine of its name.
     async fn add(
         self,
         node: &Node,
@@ -180,7 +184,8 @@ impl CheckedToken {
         until: Instant,
     ) -> Result<u64, Status> {
         let removal = self.metadata.revocation(RevocationKind::RemovedMember, &member.name);
-        // With the latest removal in it, a machine that is removed afterwards cannot repeat its join.
+        // With the latest removal in it, a machine that is removed afterwards cannot repeat its
+        // join.
         let removed_id = removal.as_ref().map_or(0, |removal| removal.member_id).to_be_bytes();
         let kind = [u8::from(member.kind == MemberKind::Replica)];
         let machine = key.as_ref().map_or(member.peer_address.as_bytes(), |key| &key[..]);
@@ -209,7 +214,8 @@ impl CheckedToken {
         Ok(id)
     }
 
-    /// Gives the token a hash that only the same request has, so that a retry after a lost answer works and nothing else.
+    /// Gives the token a hash that only the same request has, so that a retry after a lost answer
+    /// works and nothing else.
     async fn claim(&self, node: &Node, claimed: [u8; 32], until: Instant) -> Result<(), Status> {
         let (id, unused) = (self.shown.id.clone(), self.shown.hash());
         let used = || denied("the token has been used");
@@ -219,7 +225,8 @@ impl CheckedToken {
             _ if node.levels().allow(Feature::Revocations) => {
                 Command::ClaimJoinToken { id, unused, claimed }
             }
-            // Earlier builds refuse the token afterwards too. Only two joins at the same instant can both pass.
+            // Earlier builds refuse the token afterwards too. Only two joins at the same instant
+            // can both pass.
             _ => Command::JoinToken {
                 id,
                 token: Some(JoinToken { hash: claimed, ..self.stored.clone() }),

@@ -1,7 +1,8 @@
 //! gRPC on the API port: `trireme.v1`, health and reflection.
 //!
-//! The services are routes of the router that serves the Kubernetes API, so both have one listener and one identity. Health is for
-//! everybody, reflection for authenticated clients, objects are as in REST, and everything else is for administrators.
+//! The services are routes of the router that serves the Kubernetes API, so both have one listener
+//! and one identity. Health is for everybody, reflection for authenticated clients, objects are as
+//! in REST, and everything else is for administrators.
 
 mod audit;
 mod backup;

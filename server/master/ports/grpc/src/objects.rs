@@ -1,4 +1,5 @@
-//! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same filters and handlers.
+//! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same
+//! filters and handlers.
 
 use api_json::{RawValue, Value, json};
 use api_proto::v1;

@@ -1,4 +1,5 @@
-//! Limits on the bodies of gRPC calls. tonic reads a message before any code of ours sees the call, and waits for it without a limit.
+//! Limits on the bodies of gRPC calls. tonic reads a message before any code of ours sees the call,
+//! and waits for it without a limit.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,13 +17,17 @@ use crate::rest_call::{failure, no_room};
 use crate::txn::check_operations;
 use crate::{gzip, response_body};
 
-/// The largest message of an administrator: what a proposal may hold, and a little for what is around it.
+/// The largest message of an administrator: what a proposal may hold, and a little for what is
+/// around it.
 pub(super) const REQUEST_BYTES_MAX: usize = 17 << 20;
-/// The copies of such a message: decoded, in the command, in the log entry, and on the way to another member.
+/// The copies of such a message: decoded, in the command, in the log entry, and on the way to
+/// another member.
 const REQUEST_COPIES: usize = 4;
-/// The largest message about an object: gRPC's default, which is above the limit of a REST body, and its frame.
+/// The largest message about an object: gRPC's default, which is above the limit of a REST body,
+/// and its frame.
 const OBJECT_BYTES_MAX: usize = (4 << 20) + 5;
-/// The largest message of a call that needs no credentials. A request to join has two certificate requests of 1 to 2 KB.
+/// The largest message of a call that needs no credentials. A request to join has two certificate
+/// requests of 1 to 2 KB.
 pub(super) const SMALL_BYTES_MAX: usize = 16 << 10;
 /// How long such a message may take: as long as the handshake before it.
 const SMALL_TIME_LIMIT: Duration = Duration::from_secs(10);

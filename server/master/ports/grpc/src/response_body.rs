@@ -17,11 +17,13 @@ use tonic::Status;
 #[derive(Clone)]
 struct Frames(Arc<Mutex<Body>>);
 
-/// A response extension: each message is encoded only when there is room. The reservation lasts as long as the body.
+/// A response extension: each message is encoded only when there is room. The reservation lasts as
+/// long as the body.
 #[derive(Clone)]
 struct Paced(Arc<Reservation>);
 
-/// A response with a stream of messages. tonic's encoder would keep a buffer of the largest message for each idle watch.
+/// A response with a stream of messages. tonic's encoder would keep a buffer of the largest message
+/// for each idle watch.
 pub(super) fn stream<M: prost::Message + 'static>(
     messages: impl Stream<Item = Result<M, Status>> + Send + 'static,
 ) -> tonic::Response<BoxStream<'static, Result<M, Status>>> {
@@ -55,7 +57,8 @@ fn trailers(status: &Status) -> Frame<Bytes> {
     Frame::trailers(trailers)
 }
 
-/// Makes a response wait for room. Those of `Objects` need not: they convert a response of REST, which has waited.
+/// Makes a response wait for room. Those of `Objects` need not: they convert a response of REST,
+/// which has waited.
 pub(super) fn paced<T>(mut response: tonic::Response<T>, room: Reservation) -> tonic::Response<T> {
     response.extensions_mut().insert(Paced(Arc::new(room)));
     response

@@ -1,4 +1,5 @@
-//! A gRPC call as a request to the Kubernetes API in this process, and its failure as a gRPC status.
+//! A gRPC call as a request to the Kubernetes API in this process, and its failure as a gRPC
+//! status.
 
 use std::time::Instant;
 
@@ -108,8 +109,8 @@ impl RestCall {
         self
     }
 
-    /// Reads a page of a list. The API cuts it to fit a message and the master's memory. An aggregated API does not, so
-    /// without a limit it is asked for fewer and fewer items.
+    /// Reads a page of a list. The API cuts it to fit a message and the master's memory. An
+    /// aggregated API does not, so without a limit it is asked for fewer and fewer items.
     pub(super) async fn page(
         mut self,
         api: &Router,

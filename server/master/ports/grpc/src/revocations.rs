@@ -14,7 +14,8 @@ use crate::status;
 
 /// Serials and users in one call: they share a log entry.
 const NAMES_MAX: usize = 1000;
-/// The longest serial or user, bytes. Serials have 40 digits, and the user of a node has 265 characters at most.
+/// The longest serial or user, bytes. Serials have 40 digits, and the user of a node has 265
+/// characters at most.
 const NAME_BYTES_MAX: usize = 1024;
 
 /// Stores revocations. Returns a word about masters that may not enforce them.

@@ -38,7 +38,8 @@ pub(super) fn from_admin_error(error: &AdminError) -> Status {
     }
 }
 
-/// The status of a failed proposal. Clients usually retry on `UNAVAILABLE`, so a proposal that may have been applied never gets it.
+/// The status of a failed proposal. Clients usually retry on `UNAVAILABLE`, so a proposal that may
+/// have been applied never gets it.
 pub(super) fn from_propose_error(error: &ProposeError) -> Status {
     let text = error.to_string();
     match error {

@@ -52,7 +52,8 @@ impl Service {
         Self { store: api_rest::quorum::fail_fast(node.clone()), node, keyring, registry_is_free }
     }
 
-    /// The responses of a transaction that was applied after this revision; none if that is compacted or too large.
+    /// The responses of a transaction that was applied after this revision; none if that is
+    /// compacted or too large.
     async fn replay(
         &self,
         account: &Account,
@@ -78,7 +79,8 @@ impl Service {
         }
     }
 
-    /// A snapshot in which the first `limit` of the keys are as fresh as requested. The reservation covers old versions.
+    /// A snapshot in which the first `limit` of the keys are as fresh as requested. The reservation
+    /// covers old versions.
     async fn read(
         &self,
         account: &Account,
@@ -272,7 +274,8 @@ impl v1::store_server::Store for Service {
         // The leader counts from its own apply of the first attempt, which may have been long ago.
         if granted != id || proposed.elapsed() > LEASE_MARGIN {
             match self.store.lease_keep_alive(vec![granted], until).await {
-                // A retry gets the first response. No key can be attached to a lease that has ended.
+                // A retry gets the first response. No key can be attached to a lease that has
+                // ended.
                 Ok(times) if granted != id && times == [None] => {}
                 // The grant is applied, so a failed renewal is no error. It only promises no time.
                 times => {
@@ -329,7 +332,8 @@ fn lease(
     Ok(Response::new(v1::Lease { id, ttl_seconds: time.granted_s, remaining_ms }))
 }
 
-/// The messages of a list that are not sent yet. The snapshot does not change, however long the client takes.
+/// The messages of a list that are not sent yet. The snapshot does not change, however long the
+/// client takes.
 struct Listing {
     snapshot: Snapshot,
     /// Keys that are not sent yet; `None` after the last message.

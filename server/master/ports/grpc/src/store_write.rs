@@ -41,7 +41,8 @@ impl StoreWrite {
         Ok(write)
     }
 
-    /// Proposes a command. Returns the outcome of the attempt that counts, and the record of its id, which has that attempt's note.
+    /// Proposes a command. Returns the outcome of the attempt that counts, and the record of its
+    /// id, which has that attempt's note.
     pub(super) async fn propose(
         &self,
         node: &Node,

@@ -1,7 +1,7 @@
 //! The declarations of settings: each belongs to a machine or to the cluster.
 //!
-//! A flag declares that at the end of its help, so the reference shows exactly what a join, a restore, `trireme config set` and the
-//! masters' comparison act on.
+//! A flag declares that at the end of its help, so the reference shows exactly what a join, a
+//! restore, `trireme config set` and the masters' comparison act on.
 
 use std::time::Duration;
 

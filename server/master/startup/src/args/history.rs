@@ -11,11 +11,13 @@ pub(crate) struct Args {
     /// How long to keep the history of objects; 0s disables and deletes it. [scope: cluster]
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = api_duration::flag::duration, env = "TRIREME_HISTORY_KEEP")]
     history_keep: Duration,
-    /// Maximum uncompressed size of the history. The busiest objects lose their oldest changes first. [scope: cluster]
+    /// Maximum uncompressed size of the history. The busiest objects lose their oldest changes
+    /// first. [scope: cluster]
     #[arg(long, default_value_t = HistoryOptions::default().budget_bytes, env = "TRIREME_HISTORY_BYTES")]
     #[arg(value_parser = trireme_process::size_flag::bytes)]
     history_bytes: u64,
-    /// Resources to exclude in addition to Leases: `events,endpointslices.discovery.k8s.io`. [scope: cluster]
+    /// Resources to exclude in addition to Leases: `events,endpointslices.discovery.k8s.io`.
+    /// [scope: cluster]
     #[arg(long, value_name = "RESOURCES", value_delimiter = ',', value_parser = resource, env = "TRIREME_HISTORY_EXCLUDE")]
     history_exclude: Vec<String>,
 }

@@ -31,11 +31,13 @@ pub struct Args {
     /// Directory for the log, state and snapshots. [scope: machine]
     #[arg(long, env = "TRIREME_DATA_DIR")]
     pub(super) data_dir: PathBuf,
-    /// Directory with ca.crt, apiserver.crt/.key, peer.crt/.key and secrets.key. Optional: ca.key to sign certificates of joining
-    /// machines, sa.key to sign tokens, front-proxy-ca.crt/.key for aggregated APIs. [scope: machine]
+    /// Directory with ca.crt, apiserver.crt/.key, peer.crt/.key and secrets.key. Optional: ca.key
+    /// to sign certificates of joining machines, sa.key to sign tokens, front-proxy-ca.crt/.key for
+    /// aggregated APIs. [scope: machine]
     #[arg(long, env = "TRIREME_TLS_DIR")]
     pub(super) tls_dir: PathBuf,
-    /// Directory for the member list, used to rejoin after losing --data-dir. [default: --tls-dir] [scope: machine]
+    /// Directory for the member list, used to rejoin after losing --data-dir. [default: --tls-dir]
+    /// [scope: machine]
     #[arg(long, value_name = "DIRECTORY", env = "TRIREME_MEMBER_LIST_DIR")]
     #[arg(help_heading = "Membership")]
     pub(super) member_list_dir: Option<PathBuf>,
@@ -47,16 +49,16 @@ pub struct Args {
     #[arg(long, default_value = "127.0.0.1:2380", env = "TRIREME_PEER_LISTEN")]
     #[arg(help_heading = "Listeners")]
     pub(super) peer_listen: SocketAddr,
-    /// Listen URL of etcd's API: `https://<address>:<port>`, for client certificates in system:masters. --store-only also allows
-    /// `http://`. [scope: machine]
+    /// Listen URL of etcd's API: `https://<address>:<port>`, for client certificates in
+    /// system:masters. --store-only also allows `http://`. [scope: machine]
     #[arg(long, env = "TRIREME_ETCD_LISTEN", help_heading = "Listeners")]
     pub(super) etcd_listen: Option<String>,
     /// Serve only etcd's API, without Kubernetes. [scope: cluster]
     #[arg(long, env = "TRIREME_STORE_ONLY", requires = "etcd_listen")]
     #[arg(help_heading = "Listeners")]
     pub(super) store_only: bool,
-    /// EncryptionConfiguration: resources to encrypt besides Secrets, and a KMS v2 plugin that protects secrets.key.
-    /// [scope: cluster]
+    /// EncryptionConfiguration: resources to encrypt besides Secrets, and a KMS v2 plugin that
+    /// protects secrets.key. [scope: cluster]
     #[arg(
         long,
         value_name = "FILE",
@@ -72,21 +74,23 @@ pub struct Args {
     #[arg(long, default_value_t = Limits::default().reserve_bytes, env = "TRIREME_DISK_RESERVE")]
     #[arg(help_heading = "Storage", value_parser = trireme_process::size_flag::bytes)]
     pub(super) disk_reserve: u64,
-    /// Store size at which writes that grow it are refused: bytes, 512Mi or 8Gi. [default: about 40% of the smallest voter's
-    /// memory] [scope: cluster]
+    /// Store size at which writes that grow it are refused: bytes, 512Mi or 8Gi. [default: about
+    /// 40% of the smallest voter's memory] [scope: cluster]
     #[arg(long, value_name = "SIZE", value_parser = budget_bytes, env = "TRIREME_MEMORY_BUDGET")]
     #[arg(help_heading = "Storage")]
     pub(super) memory_budget: Option<u64>,
-    /// All masters run on this machine: divide its memory among them, unless --memory-budget is set. Compose and `trireme local`
-    /// set it. [scope: machine]
+    /// All masters run on this machine: divide its memory among them, unless --memory-budget is
+    /// set. Compose and `trireme local` set it. [scope: machine]
     #[arg(long, env = "TRIREME_SHARED_MACHINE")]
     #[arg(help_heading = "Storage")]
     pub(super) shared_machine: bool,
-    /// Bytes of log to keep before the latest snapshot, for lagging members; in a large store, for each 512 MiB. [scope: cluster]
+    /// Bytes of log to keep before the latest snapshot, for lagging members; in a large store, for
+    /// each 512 MiB. [scope: cluster]
     #[arg(long, default_value_t = Limits::default().keep_log_bytes, env = "TRIREME_KEEP_LOG_BYTES")]
     #[arg(help_heading = "Storage", value_parser = trireme_process::size_flag::bytes)]
     pub(super) keep_log_bytes: u64,
-    /// Interval between integrity checks of --data-dir: 6h, or seconds; 0 disables them. [scope: cluster]
+    /// Interval between integrity checks of --data-dir: 6h, or seconds; 0 disables them. [scope:
+    /// cluster]
     #[arg(long, value_name = "TIME", default_value_t = Scrub::default().every.as_secs(), value_parser = api_duration::flag::seconds::<u64>,
            env = "TRIREME_SCRUB_EVERY", help_heading = "Storage")]
     pub(super) scrub_every: u64,
@@ -99,8 +103,8 @@ pub struct Args {
            value_parser = api_duration::flag::milliseconds::<u64>, env = "TRIREME_HEARTBEAT_INTERVAL")]
     #[arg(help_heading = "Elections")]
     pub(super) heartbeat_interval: u64,
-    /// How long a leader may be silent before an election: 1s, or milliseconds. By default it follows the measured round trips.
-    /// [scope: cluster]
+    /// How long a leader may be silent before an election: 1s, or milliseconds. By default it
+    /// follows the measured round trips. [scope: cluster]
     #[arg(long, value_name = "TIME", value_parser = api_duration::flag::milliseconds::<u64>, env = "TRIREME_ELECTION_TIMEOUT")]
     #[arg(help_heading = "Elections")]
     pub(super) election_timeout: Option<u64>,
@@ -108,8 +112,9 @@ pub struct Args {
     #[arg(long, value_name = "NUMBER", default_value_t = raft_node::Timing::default().leader_priority, env = "TRIREME_LEADER_PRIORITY")]
     #[arg(help_heading = "Elections")]
     pub(super) leader_priority: u32,
-    /// Initial member: `<id>=<name>,<peer address>,<api address>[,<etcd url>]`. Repeatable; must match on all masters. A master
-    /// that was removed joins through them again if it has --token. [scope: machine]
+    /// Initial member: `<id>=<name>,<peer address>,<api address>[,<etcd url>]`. Repeatable; must
+    /// match on all masters. A master that was removed joins through them again if it has --token.
+    /// [scope: machine]
     #[arg(
         long = "member",
         required_unless_present = "join",
@@ -118,16 +123,18 @@ pub struct Args {
     )]
     #[arg(help_heading = "Membership")]
     pub(super) members: Vec<FirstMember>,
-    /// API address of a master of the cluster to join. Repeatable. Overrides --member. Unused after joining. [scope: machine]
+    /// API address of a master of the cluster to join. Repeatable. Overrides --member. Unused after
+    /// joining. [scope: machine]
     #[arg(long, value_name = "HOST:PORT")]
     #[arg(help_heading = "Membership")]
     pub(super) join: Vec<String>,
-    /// Peer address of another master. Repeatable. Needed if all others have moved to addresses that --member lacks.
-    /// [scope: machine]
+    /// Peer address of another master. Repeatable. Needed if all others have moved to addresses
+    /// that --member lacks. [scope: machine]
     #[arg(long = "peer", value_name = "HOST:PORT", env = "TRIREME_PEER", value_delimiter = ',')]
     #[arg(help_heading = "Membership")]
     pub(super) peers: Vec<String>,
-    /// Join token from `trireme cluster add`. Required unless --tls-dir has a master's certificate. [scope: machine]
+    /// Join token from `trireme cluster add`. Required unless --tls-dir has a master's certificate.
+    /// [scope: machine]
     #[arg(long, env = "TRIREME_TOKEN", hide_env_values = true, value_parser = token_or_empty)]
     #[arg(help_heading = "Membership")]
     pub(super) token: Option<TokenOrEmpty>,
@@ -137,7 +144,8 @@ pub struct Args {
     /// Address at which clients reach the API. [default: --api-listen] [scope: machine]
     #[arg(long, value_name = "HOST:PORT", help_heading = "Listeners")]
     pub(super) advertise_api: Option<String>,
-    /// URL at which clients reach etcd's API. [default: --etcd-listen, with the API's host in place of 0.0.0.0] [scope: machine]
+    /// URL at which clients reach etcd's API. [default: --etcd-listen, with the API's host in place
+    /// of 0.0.0.0] [scope: machine]
     #[arg(long, value_name = "URL", value_parser = client_url, env = "TRIREME_ADVERTISE_ETCD", requires = "etcd_listen")]
     #[arg(help_heading = "Listeners")]
     pub(super) advertise_etcd: Option<String>,
@@ -149,8 +157,8 @@ pub struct Args {
           value_parser = clap::value_parser!(u32).range(1..=i64::from(FEATURE_LEVEL)))]
     #[arg(help_heading = "Membership")]
     pub(super) level: u32,
-    /// Controllers to run, by kube-controller-manager's names: `*` for all, `-NAME` to disable one, empty for none.
-    /// [scope: cluster]
+    /// Controllers to run, by kube-controller-manager's names: `*` for all, `-NAME` to disable one,
+    /// empty for none. [scope: cluster]
     #[arg(
         long,
         value_name = "NAMES",
@@ -199,7 +207,8 @@ fn token_or_empty(
     (!text.is_empty()).then(|| text.parse()).transpose()
 }
 
-/// Parses a budget. A new cluster's own objects need most of a MiB, so less is a mistake, such as a missing unit.
+/// Parses a budget. A new cluster's own objects need most of a MiB, so less is a mistake, such as a
+/// missing unit.
 pub fn budget_bytes(text: &str) -> Result<u64, &'static str> {
     trireme_process::size_flag::bytes(text)
         .ok()
@@ -221,7 +230,8 @@ impl Args {
         self.member_list_dir.as_ref().unwrap_or(&self.tls_dir)
     }
 
-    /// The address that others use: of `--advertise-…`, else of this master's `--member`, else where it listens.
+    /// The address that others use: of `--advertise-…`, else of this master's `--member`, else
+    /// where it listens.
     fn address(
         &self,
         advertised: Option<&String>,

@@ -1,7 +1,8 @@
 //! The check that keeps the clone of an installed master from starting.
 //!
-//! A clone has the original's certificates and id. It would take the original's place as soon as that restarts, and the clone of
-//! a single master would write its own changes into the original's backups.
+//! A clone has the original's certificates and id. It would take the original's place as soon as
+//! that restarts, and the clone of a single master would write its own changes into the original's
+//! backups.
 
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
@@ -9,8 +10,8 @@ use std::path::Path;
 use api_json::Value;
 use trireme_backup::recovery::INSTALLATION;
 
-/// The address that this master was installed at and advertises, if the machine does not have it. Any other advertised address is
-/// the administrator's choice, and may be translated.
+/// The address that this master was installed at and advertises, if the machine does not have it.
+/// Any other advertised address is the administrator's choice, and may be translated.
 pub(crate) fn missing_address(tls_dir: &Path, peer_address: &str) -> Option<IpAddr> {
     let record: Value =
         api_json::from_slice(&std::fs::read(tls_dir.with_file_name(INSTALLATION)).ok()?).ok()?;

@@ -1,4 +1,5 @@
-//! The choice between founding and joining, which lets a removed founder return with its `--member` and a token.
+//! The choice between founding and joining, which lets a removed founder return with its `--member`
+//! and a token.
 
 use std::time::Duration;
 
@@ -21,8 +22,8 @@ pub(crate) async fn choose(args: &Args) -> Vec<String> {
         return args.join.clone();
     }
 
-    // An empty founder rejoins through the peer port, which takes no token. A token that is left over from a deleted cluster must
-    // not keep it from founding the next one.
+    // An empty founder rejoins through the peer port, which takes no token. A token that is left
+    // over from a deleted cluster must not keep it from founding the next one.
     if args.token.as_ref().is_none_or(Option::is_none) || args.data_dir.join("state").exists() {
         return Vec::new();
     }

@@ -1,7 +1,8 @@
-//! The IP addresses of members that advertise a host name. The endpoints of the `kubernetes` Service cannot be names.
+//! The IP addresses of members that advertise a host name. The endpoints of the `kubernetes`
+//! Service cannot be names.
 //!
-//! Every master looks them up in the background, so that a new leader does not wait for DNS. A name that stops resolving keeps
-//! its last address: pods must not lose the API when DNS is down.
+//! Every master looks them up in the background, so that a new leader does not wait for DNS. A name
+//! that stops resolving keeps its last address: pods must not lose the API when DNS is down.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,7 +1,8 @@
-//! The member list: a file outside the data directory in which a master records the other members of its cluster.
+//! The member list: a file outside the data directory in which a master records the other members
+//! of its cluster.
 //!
-//! It outlasts a data directory that is lost or put back, and tells admission that a cluster exists, where, and how far this master's
-//! log had come (`docs/internals/admission.md`).
+//! It outlasts a data directory that is lost or put back, and tells admission that a cluster
+//! exists, where, and how far this master's log had come (`docs/internals/admission.md`).
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ use raft_node::{Ballot, Identity, Node, NodeConfig, Position};
 use raft_state::store::{Member, Store};
 use trireme_operations::monitoring::cluster::MemberReport;
 
-/// The pause after a failed write: a full disk may have room again, and a read-only one must not fill the log.
+/// The pause after a failed write: a full disk may have room again, and a read-only one must not
+/// fill the log.
 const RETRY_AFTER: Duration = Duration::from_secs(300);
 
 /// The file of one master.
@@ -30,7 +32,8 @@ pub(crate) struct MemberList {
 impl MemberList {
     /// Reads the list, and adds what it says to the configuration.
     ///
-    /// Scripts start a new cluster by emptying the data directories. On an installed machine that is a missing disk.
+    /// Scripts start a new cluster by emptying the data directories. On an installed machine that
+    /// is a missing disk.
     pub(crate) fn open(
         directory: &Path,
         is_installed: bool,
@@ -56,7 +59,8 @@ impl MemberList {
                 )));
             }
         };
-        // A second restore of one backup has the same birth and will get the same id, but its log is new.
+        // A second restore of one backup has the same birth and will get the same id, but its log
+        // is new.
         if !has_id
             && identity.is_some()
             && content["owner"]["birth"] == owner(identity.as_ref())["birth"]
@@ -73,7 +77,8 @@ impl MemberList {
         config.timing = config.timing.with_founding_delay(&config.peer_address);
 
         let cluster_id = content["clusterId"].as_str().unwrap_or_default();
-        // A restored or recovered data directory belongs to a new cluster. One that has only waited belongs to none.
+        // A restored or recovered data directory belongs to a new cluster. One that has only waited
+        // belongs to none.
         let is_same_cluster = match &identity {
             Some(identity) if has_id || config.data_dir.join("state").exists() => {
                 identity.cluster == cluster_id
@@ -116,7 +121,8 @@ impl MemberList {
                 "owner": owner.clone(),
                 "stored": {"term": stored.leader.term, "leader": stored.leader.candidate_number(), "entries": stored.entries},
             });
-            // A master that catches up passes through earlier memberships, which must not replace a later one.
+            // A master that catches up passes through earlier memberships, which must not replace a
+            // later one.
             let is_current = now.ready && now.members.iter().any(|member| member.id == now.id);
             let is_first_list = self.content.is_null() && now.members.len() > 1;
             if is_first_list || (is_current && content != self.content) {
@@ -146,8 +152,9 @@ fn member_value(member: &Member) -> Value {
     json!({"id": member.id, "name": name, "peerAddress": peer_address, "apiAddress": api_address, "voter": member.voter})
 }
 
-/// Whom a master without data asks for `trireme cluster status`. Lists of releases up to 0.4.0 have only peer addresses. If these
-/// are not the founders', it asks nobody: advice from a part of the members could overlook the only copy.
+/// Whom a master without data asks for `trireme cluster status`. Lists of releases up to 0.4.0 have
+/// only peer addresses. If these are not the founders', it asks nobody: advice from a part of the
+/// members could overlook the only copy.
 fn members(content: &Value, founders: &[Member]) -> Vec<MemberReport> {
     if let Ok(listed) = api_json::from_value(content["members"].clone()) {
         return listed;
@@ -163,7 +170,8 @@ pub(super) fn read_members(directory: &Path, name: &str) -> Vec<MemberReport> {
     members(&read(&path(directory, name)).unwrap_or_default(), &[])
 }
 
-/// The data directory that a recorded position belongs to. Ids and births have 64 bits, which JSON's numbers may not.
+/// The data directory that a recorded position belongs to. Ids and births have 64 bits, which
+/// JSON's numbers may not.
 fn owner(identity: Option<&Identity>) -> Value {
     identity.map_or(
         Value::Null,
@@ -171,7 +179,8 @@ fn owner(identity: Option<&Identity>) -> Value {
     )
 }
 
-/// The position that a list records for this data directory. Lists of releases up to 0.3.0 have none.
+/// The position that a list records for this data directory. Lists of releases up to 0.3.0 have
+/// none.
 fn stored_position(content: &Value, owner: &Value) -> Position {
     if content["owner"] != *owner {
         return Position::default();

@@ -32,7 +32,8 @@ impl MemberIdentity {
         Ok(Self { id, cluster_id: args.cluster_id.clone().unwrap_or_default() })
     }
 
-    /// By the data folder, when this master has joined before. Else it joins through these API addresses.
+    /// By the data folder, when this master has joined before. Else it joins through these API
+    /// addresses.
     pub(super) async fn by_joining(args: &Args, masters: Vec<String>) -> Result<Self> {
         let known = Identity::read(&args.data_dir)?.filter(|known| known.member != 0);
         if let Some(known) = known {

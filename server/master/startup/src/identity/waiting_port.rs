@@ -1,4 +1,5 @@
-//! The API port of a master that waits for a member id. Without it, an emptied master would look hung or stopped.
+//! The API port of a master that waits for a member id. Without it, an emptied master would look
+//! hung or stopped.
 
 use std::os::fd::AsFd;
 use std::pin::pin;
@@ -16,7 +17,8 @@ use trireme_operations::monitoring::cluster::MemberReport;
 use trireme_operations::monitoring::waiting::{self, WaitingMaster};
 use trireme_pki::credentials::CredentialFiles;
 
-/// An ordinary founding or rejoin ends within this time. Its first clients are better held than refused.
+/// An ordinary founding or rejoin ends within this time. Its first clients are better held than
+/// refused.
 const OPEN_AFTER: Duration = Duration::from_secs(5);
 
 pub(crate) struct WaitingPort<'a> {
@@ -38,7 +40,8 @@ impl WaitingPort<'_> {
         let mut work = pin!(work);
         let server = tokio::select! {
             done = &mut work => return done,
-            // An error: a new master has no certificates yet. Other errors end the start a moment later.
+            // An error: a new master has no certificates yet. Other errors end the start a moment
+            // later.
             Ok(server) = self.open(listener, stop.subscribe()) => server,
         };
 

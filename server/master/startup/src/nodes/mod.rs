@@ -1,4 +1,5 @@
-//! Nodes that fail: the flags, named as kube-controller-manager's, and the monitor that finds dead ones within seconds.
+//! Nodes that fail: the flags, named as kube-controller-manager's, and the monitor that finds dead
+//! ones within seconds.
 
 pub(super) mod monitor;
 
@@ -10,8 +11,8 @@ use server_manager::NodeSettings;
 #[derive(Clone, Debug, clap::Args)]
 #[group(id = "nodes")]
 pub struct Args {
-    /// How long a node may go without renewing its Lease before it is Unknown. Agents renew it every 10s. [default: 50s]
-    /// [scope: cluster]
+    /// How long a node may go without renewing its Lease before it is Unknown. Agents renew it
+    /// every 10s. [default: 50s] [scope: cluster]
     #[arg(long, value_name = "TIME", value_parser = api_duration::flag::period)]
     node_monitor_grace_period: Option<Duration>,
     /// How long a new node may take to report for the first time. [default: 1m] [scope: cluster]

@@ -1,7 +1,9 @@
-//! The node monitor: the leader marks a node Unknown when no master hears it and its peers do not reach it either.
+//! The node monitor: the leader marks a node Unknown when no master hears it and its peers do not
+//! reach it either.
 //!
-//! It only anticipates the node lifecycle controller, which does the same after the grace period. Nothing that must not run
-//! twice depends on it. Only the leader gets heartbeats; followers know the nodes, to take over at once.
+//! It only anticipates the node lifecycle controller, which does the same after the grace period.
+//! Nothing that must not run twice depends on it. Only the leader gets heartbeats; followers know
+//! the nodes, to take over at once.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -26,14 +28,16 @@ use trireme_outbound::{AgentTunnel, AgentTunnels};
 
 /// A node that has sent no heartbeat for so long is suspected. It sends one every second.
 const SILENCE: Duration = Duration::from_millis(1500);
-/// Peers and other masters answer within this, or do not count. A peer's probe takes 700 ms and a round trip; the first question to a
-/// master takes four round trips.
+/// Peers and other masters answer within this, or do not count. A peer's probe takes 700 ms and a
+/// round trip; the first question to a master takes four round trips.
 const ANSWER_LIMIT: Duration = Duration::from_millis(1300);
 /// Between two looks at a suspected node, and at a new one that has no peers.
 const PAUSE: Duration = Duration::from_millis(500);
-/// Between two looks at a node that its peers have never reached, and of a follower at a tunnel that may have ended.
+/// Between two looks at a node that its peers have never reached, and of a follower at a tunnel
+/// that may have ended.
 const LONG_PAUSE: Duration = Duration::from_secs(10);
-/// A node is monitored for so long after its tunnel has ended. A stock kubelet may have replaced its agent.
+/// A node is monitored for so long after its tunnel has ended. A stock kubelet may have replaced
+/// its agent.
 const AFTER_END: Duration = Duration::from_secs(60);
 /// The most peers that are asked. One broken link does not decide.
 const PEERS_MAX: usize = 3;
@@ -146,7 +150,8 @@ impl Monitor {
     }
 
     async fn mark_if_dead(&self, node: &Node, revision: Revision) {
-        // From before the answers: the state refuses the verdict of a master that is deposed meanwhile.
+        // From before the answers: the state refuses the verdict of a master that is deposed
+        // meanwhile.
         let Some(epoch) = self.manager.status().epoch else { return };
         let name = node.metadata().name();
         let (peers, is_heard) = tokio::join!(self.ask_peers(name), self.is_heard(name));

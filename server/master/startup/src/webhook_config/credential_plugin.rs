@@ -29,7 +29,8 @@ impl CredentialPlugin {
         Ok(Self { exec: exec.clone(), cluster_info: cluster.exec_info()?, has_terminal })
     }
 
-    /// Runs the program, which is killed when the call of the webhook is given up. Returns credentials and when they expire.
+    /// Runs the program, which is killed when the call of the webhook is given up. Returns
+    /// credentials and when they expire.
     pub(super) async fn run(&self) -> Result<(Credentials, Option<SystemTime>)> {
         let Exec { program, api_version, .. } = &self.exec;
         let started = Command::from(self.exec.command(&self.cluster_info, self.has_terminal))

@@ -1,4 +1,5 @@
-//! The user of a kubeconfig: credentials that are renewed when they expire or a server refuses them.
+//! The user of a kubeconfig: credentials that are renewed when they expire or a server refuses
+//! them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -22,7 +23,8 @@ struct UserCredentials {
     user: User,
     /// Runs only for a user without other credentials, as in client-go.
     plugin: Option<CredentialPlugin>,
-    /// The last credentials, and when they expire. Locked while they are renewed, so that a plugin runs once for all calls.
+    /// The last credentials, and when they expire. Locked while they are renewed, so that a plugin
+    /// runs once for all calls.
     known: Mutex<(Credentials, Option<SystemTime>)>,
     is_refused: AtomicBool,
 }

@@ -1,6 +1,8 @@
-//! The fields of a KubeletConfiguration (`kubelet.config.k8s.io/v1beta1`), and how they relate to the agent's flags.
+//! The fields of a KubeletConfiguration (`kubelet.config.k8s.io/v1beta1`), and how they relate to
+//! the agent's flags.
 
-/// All fields. One that is a structure stands here by its own fields, unless the agent has a use for none of them.
+/// All fields. One that is a structure stands here by its own fields, unless the agent has a use
+/// for none of them.
 pub const ALL: &str = "address allowedUnsafeSysctls authentication.anonymous.enabled authentication.webhook.cacheTTL \
     authentication.webhook.enabled authentication.x509.clientCAFile authorization.mode authorization.webhook.cacheAuthorizedTTL \
     authorization.webhook.cacheUnauthorizedTTL cgroupDriver cgroupRoot cgroupsPerQOS clusterDNS clusterDomain \
@@ -25,7 +27,8 @@ pub const ALL: &str = "address allowedUnsafeSysctls authentication.anonymous.ena
     tlsCertFile tlsCipherSuites tlsCurvePreferences tlsMinVersion tlsPrivateKeyFile topologyManagerPolicy \
     topologyManagerPolicyOptions topologyManagerScope tracing userNamespaces.idsPerPod volumePluginDir volumeStatsAggPeriod";
 
-/// The fields whose flag has another name. Any other field sets the flag of its own name, if there is one.
+/// The fields whose flag has another name. Any other field sets the flag of its own name, if there
+/// is one.
 pub const RENAMED: [(&str, &str); 9] = [
     ("evictionPressureTransitionPeriod", "eviction-pressure-transition-seconds"),
     ("imageGCHighThresholdPercent", "image-gc-high-threshold"),
@@ -41,7 +44,8 @@ pub const RENAMED: [(&str, &str); 9] = [
 /// The fields for which 0 is a value. For all others it means the default.
 pub const ZERO_COUNTS: [&str; 2] = ["healthzPort", "imageGCHighThresholdPercent"];
 
-/// Fields without a flag, each with the value that says what the agent does. That value gets no warning.
+/// Fields without a flag, each with the value that says what the agent does. That value gets no
+/// warning.
 pub const FIXED: [(&str, &str); 25] = [
     ("authentication.anonymous.enabled", "false"),
     ("authentication.webhook.enabled", "true"),

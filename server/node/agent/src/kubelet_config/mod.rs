@@ -1,4 +1,5 @@
-//! A KubeletConfiguration file, as values of the agent's flags. The flags' own parsers check the values.
+//! A KubeletConfiguration file, as values of the agent's flags. The flags' own parsers check the
+//! values.
 
 mod fields;
 #[cfg(test)]
@@ -251,7 +252,8 @@ fn plain(name: &str) -> String {
     name.replace(['-', '_'], "").to_lowercase()
 }
 
-/// Whether a value is one of Go's zero values, which kubeadm writes for the fields that it leaves to the defaults.
+/// Whether a value is one of Go's zero values, which kubeadm writes for the fields that it leaves
+/// to the defaults.
 fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null => true,

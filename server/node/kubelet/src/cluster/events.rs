@@ -13,7 +13,8 @@ use crate::host::clock::now_us;
 
 /// Events that wait, and events that are remembered: enough for the start of a full node.
 const CAPACITY: usize = 1024;
-/// Repeats that are each written. Later ones are written once in [`REPEAT_PERIOD_US`]: a probe may fail for days.
+/// Repeats that are each written. Later ones are written once in [`REPEAT_PERIOD_US`]: a probe may
+/// fail for days.
 const BURST: u32 = 25;
 const REPEAT_PERIOD_US: i64 = 300_000_000;
 /// Characters of a message: it may quote the output of a command.

@@ -36,7 +36,8 @@ impl Services {
         Self(receiver)
     }
 
-    /// The services that a pod gets variables for. Only a static pod does not wait for the first list.
+    /// The services that a pod gets variables for. Only a static pod does not wait for the first
+    /// list.
     pub async fn linked_to(&self, pod: &Pod) -> Vec<Service> {
         let mut receiver = self.0.clone();
         let Ok(known) = receiver.wait_for(|known| known.is_some() || is_static(pod)).await else {

@@ -1,4 +1,5 @@
-//! The ConfigMaps and Secrets of the node's pods: one watch for each object, for as long as a pod needs it.
+//! The ConfigMaps and Secrets of the node's pods: one watch for each object, for as long as a pod
+//! needs it.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;

@@ -76,7 +76,8 @@ struct Import {
 /// By the name of the archive.
 type Imports = BTreeMap<String, Import>;
 
-/// Imports the archives that are new or changed, for ever. One that fails is tried again when it changes, or by the next agent.
+/// Imports the archives that are new or changed, for ever. One that fails is tried again when it
+/// changes, or by the next agent.
 pub async fn keep_imported(context: Arc<Context>) {
     let flags = &context.flags;
     // For the pause image, which containerd's start has imported.
@@ -98,10 +99,12 @@ pub async fn keep_imported(context: Arc<Context>) {
         watch.add(&folder);
         let present = list(&folder);
         imported.retain(|name, _| present.contains_key(name));
-        // An archive that returns is imported again, also by the next agent: its images may have been removed meanwhile.
+        // An archive that returns is imported again, also by the next agent: its images may have
+        // been removed meanwhile.
         save(&record, &imported);
 
-        // All are read first, so that the reclaimer takes no image between its import and its record.
+        // All are read first, so that the reclaimer takes no image between its import and its
+        // record.
         let mut changed = Imports::new();
         for (name, version) in
             present.iter().filter(|(name, version)| attempted.get(*name) != Some(version))
@@ -180,7 +183,8 @@ pub(super) async fn import(flags: &Flags, archive: &Path) -> Result<()> {
     }
 }
 
-/// The content of a compressed archive, and the process that writes it until it is dropped. `None` for a plain archive.
+/// The content of a compressed archive, and the process that writes it until it is dropped. `None`
+/// for a plain archive.
 fn decompress(archive: &Path) -> Result<Option<(File, Child)>> {
     let name = files::name(archive).to_lowercase();
     if name.ends_with(".tar") {

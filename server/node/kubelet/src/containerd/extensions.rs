@@ -1,6 +1,8 @@
-//! What is added to the configuration of the agent's containerd: the runtime handlers on the machine, then the drop-in files.
+//! What is added to the configuration of the agent's containerd: the runtime handlers on the
+//! machine, then the drop-in files.
 //!
-//! The agent merges them itself. Before version 2, containerd's own `imports` replace the whole section of a plugin.
+//! The agent merges them itself. Before version 2, containerd's own `imports` replace the whole
+//! section of a plugin.
 
 use std::path::{Path, PathBuf};
 
@@ -9,13 +11,15 @@ use toml::{Table, Value};
 
 use crate::host::files;
 
-/// The plugin that has all settings of CRI in version 2 of the configuration, and the two that share them in later ones.
+/// The plugin that has all settings of CRI in version 2 of the configuration, and the two that
+/// share them in later ones.
 const CRI: &str = "io.containerd.grpc.v1.cri";
 const CRI_RUNTIME: &str = "io.containerd.cri.v1.runtime";
 const CRI_IMAGES: &str = "io.containerd.cri.v1.images";
 /// Where NVIDIA's operator and Kata's installer put their programs.
 const FOLDERS: [&str; 2] = ["/usr/local/nvidia/toolkit", "/opt/kata/bin"];
-/// The name of each handler, its program, and its type where the program is a shim. The others take the place of runc.
+/// The name of each handler, its program, and its type where the program is a shim. The others take
+/// the place of runc.
 const HANDLERS: [(&str, &str, Option<&str>); 5] = [
     ("crun", "crun", None),
     ("nvidia", "nvidia-container-runtime", None),
@@ -31,7 +35,8 @@ pub fn search_path() -> Vec<PathBuf> {
         .collect()
 }
 
-/// A configuration with the handlers of `search_path`, and the `*.toml` of `drop_ins` in the order of their names.
+/// A configuration with the handlers of `search_path`, and the `*.toml` of `drop_ins` in the order
+/// of their names.
 pub fn extended(base: &str, search_path: &[PathBuf], drop_ins: &Path) -> Result<Table> {
     let mut config: Table = base.parse()?;
     let runtimes = ["plugins", CRI, "containerd", "runtimes"]

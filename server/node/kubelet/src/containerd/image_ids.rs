@@ -1,6 +1,8 @@
-//! The ids of the images in an archive. `ctr` does not print them, and a tag may move to another image.
+//! The ids of the images in an archive. `ctr` does not print them, and a tag may move to another
+//! image.
 //!
-//! An image's id is the digest of its configuration, which is a file of its own in Docker's format and in OCI's.
+//! An image's id is the digest of its configuration, which is a file of its own in Docker's format
+//! and in OCI's.
 
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read};

@@ -1,6 +1,7 @@
 //! The agent's own containerd, with folders and a socket that no other containerd or docker uses.
 //!
-//! It outlives the agent, because it copies the containers' output into their logs. The next agent adopts it.
+//! It outlives the agent, because it copies the containers' output into their logs. The next agent
+//! adopts it.
 
 pub mod archives;
 mod extensions;
@@ -55,8 +56,8 @@ impl Containerd {
         Ok(())
     }
 
-    /// Starts or adopts it, waits until it answers, and imports the pause image. One with other settings, or of a replaced
-    /// program, is restarted, which containers survive.
+    /// Starts or adopts it, waits until it answers, and imports the pause image. One with other
+    /// settings, or of a replaced program, is restarted, which containers survive.
     pub async fn start(&self) -> Result<()> {
         self.check_owner().await?;
         self.configure().await?;

@@ -1,4 +1,5 @@
-//! containerd's process: starts it, and compares a running one with the one that this agent would start.
+//! containerd's process: starts it, and compares a running one with the one that this agent would
+//! start.
 
 use std::collections::BTreeSet;
 use std::{fs, io};
@@ -9,8 +10,8 @@ use tokio::process::{Child, Command};
 
 use crate::host::program;
 
-/// Starts containerd with the machine's setting for transparent huge pages. The agent has turned them off for itself, and
-/// every container would inherit that.
+/// Starts containerd with the machine's setting for transparent huge pages. The agent has turned
+/// them off for itself, and every container would inherit that.
 pub fn spawn(command: &mut Command) -> io::Result<Child> {
     // Where this call is missing, they were never turned off.
     let _ = disable_transparent_huge_pages(false);
@@ -19,7 +20,8 @@ pub fn spawn(command: &mut Command) -> io::Result<Child> {
     child
 }
 
-/// Whether it runs another program than the one in `PATH`, or with other variables than the agent's.
+/// Whether it runs another program than the one in `PATH`, or with other variables than the
+/// agent's.
 pub fn is_outdated(pid: Pid) -> bool {
     let process = format!("/proc/{}", pid.as_raw_nonzero());
     // The name of a replaced program ends in " (deleted)".

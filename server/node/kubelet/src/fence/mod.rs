@@ -1,6 +1,8 @@
-//! Self-fencing: the pods that may run only while the node renews its Lease, each with a record and a watchdog.
+//! Self-fencing: the pods that may run only while the node renews its Lease, each with a record and
+//! a watchdog.
 //!
-//! The records outlive the agent, and not the boot. `docs/decisions/project/self-fencing.md` has the argument.
+//! The records outlive the agent, and not the boot. `docs/decisions/project/self-fencing.md` has
+//! the argument.
 
 mod record;
 pub mod watchdog;
@@ -31,8 +33,9 @@ fn records_folder(node: &str) -> PathBuf {
     Path::new(RUN_DIR).join("fence").join(&name[..16])
 }
 
-/// Replaces watchdogs that have ended, for ever. An agent starts this first: when it was killed together with its watchdogs, and
-/// reaches no master or no runtime afterwards, nothing else stops its fenced pods.
+/// Replaces watchdogs that have ended, for ever. An agent starts this first: when it was killed
+/// together with its watchdogs, and reaches no master or no runtime afterwards, nothing else stops
+/// its fenced pods.
 pub async fn keep_watchdogs(node: String) {
     let folder = records_folder(&node);
     loop {
@@ -113,7 +116,8 @@ impl Fence {
         Some(Duration::from_micros(shortest.renew_us().unsigned_abs()))
     }
 
-    /// Extends the leases by a renewal that has just been acknowledged. A pod without a watchdog gets no extension.
+    /// Extends the leases by a renewal that has just been acknowledged. A pod without a watchdog
+    /// gets no extension.
     pub fn renewed(&self, sent_us: i64) {
         for (uid, record) in self.records.lock().iter_mut() {
             let folder = self.folder.join(uid);

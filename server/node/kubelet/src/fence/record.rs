@@ -47,13 +47,15 @@ impl Record {
 
 /// Microseconds since the boot, time asleep included (`CLOCK_BOOTTIME`). Nothing sets this clock.
 pub fn uptime_us() -> Option<i64> {
-    // Kept open: opening fails when descriptors or memory are short, and that would stop healthy pods.
+    // Kept open: opening fails when descriptors or memory are short, and that would stop healthy
+    // pods.
     static UPTIME: OnceLock<File> = OnceLock::new();
     if UPTIME.get().is_none() {
         // An error: another thread was first.
         let _ = UPTIME.set(File::open("/proc/uptime").ok()?);
     }
-    // Room for two numbers of 64 bits with their fractions. Every read at offset 0 yields the present time.
+    // Room for two numbers of 64 bits with their fractions. Every read at offset 0 yields the
+    // present time.
     let mut buffer = [0_u8; 64];
     let length = UPTIME.get()?.read_at(&mut buffer, 0).ok()?;
     let seconds: f64 =

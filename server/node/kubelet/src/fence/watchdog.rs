@@ -1,7 +1,7 @@
 //! The watchdog: a process for each fenced pod, which kills the pod when its record is not renewed.
 //!
-//! It needs neither the agent nor the container runtime, and reads no disk. It holds a lock on the record's folder, which is
-//! its working directory, and ends when the record is removed.
+//! It needs neither the agent nor the container runtime, and reads no disk. It holds a lock on the
+//! record's folder, which is its working directory, and ends when the record is removed.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -17,7 +17,8 @@ use crate::host::files;
 
 /// The name under which the binary is a watchdog. `pkill trireme` does not match it.
 const NAME: &str = "pod-watchdog";
-/// Between two looks at the clock. A single long sleep would not count the time for which the machine is suspended.
+/// Between two looks at the clock. A single long sleep would not count the time for which the
+/// machine is suspended.
 const PERIOD: Duration = Duration::from_millis(100);
 /// The highest priority: the watchdog runs before the pods do.
 const NICENESS: i32 = -20;
@@ -62,7 +63,8 @@ fn run() -> io::Result<()> {
         }
         if now_us() >= record.lease.kill_at_us() {
             kill_all(&record.cgroup);
-            // No process can fork, and the runtime cannot start a container that a hung agent has asked for.
+            // No process can fork, and the runtime cannot start a container that a hung agent has
+            // asked for.
             let _ = fs::write(record.cgroup.join("pids.max"), "0");
         }
         std::thread::sleep(PERIOD);

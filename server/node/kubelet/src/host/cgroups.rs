@@ -140,7 +140,8 @@ impl Cgroups {
         Ok(())
     }
 
-    /// Makes a pod's group, and writes its limits. One that runs may use huge pages already, and the kernel refuses a limit below that.
+    /// Makes a pod's group, and writes its limits. One that runs may use huge pages already, and
+    /// the kernel refuses a limit below that.
     pub fn apply_to_pod(&self, pod: &Pod, limits: Limits) -> Result<()> {
         let group = Self::of_pod(pod);
         let is_new = !self.folder("memory", &self.path(&group)).is_dir();

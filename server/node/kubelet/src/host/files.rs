@@ -54,8 +54,9 @@ pub fn replace(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
     fs::rename(partial, path)
 }
 
-/// Begins to write a folder's file system to its disk. containerd does not sync the files that it unpacks, and never repairs an
-/// image that a power failure has emptied. A busy disk can take minutes, for which a thread would delay the agent's exit.
+/// Begins to write a folder's file system to its disk. containerd does not sync the files that it
+/// unpacks, and never repairs an image that a power failure has emptied. A busy disk can take
+/// minutes, for which a thread would delay the agent's exit.
 pub fn sync_in_background(folder: &Path) {
     let mut sync = Command::new("sync");
     sync.arg("-f").arg(folder).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -33,7 +33,8 @@ pub fn hostname() -> String {
     read("/proc/sys/kernel/hostname").to_lowercase()
 }
 
-/// The machine's address towards a master, or towards its default gateway when the masters are on loopback.
+/// The machine's address towards a master, or towards its default gateway when the masters are on
+/// loopback.
 pub fn default_address(masters: &[String]) -> Option<IpAddr> {
     let gateway = read("/proc/net/route").lines().find_map(|route| {
         let [_, "00000000", gateway, ..] = route.split_whitespace().collect::<Vec<_>>()[..] else {
@@ -115,7 +116,8 @@ pub fn is_same_disk(one: &Path, other: &Path) -> bool {
     /// More than is written between two measurements.
     const TOLERANCE_BYTES: u64 = 1 << 20;
     let [Ok(first), Ok(second)] = [one, other].map(rustix::fs::stat) else { return false };
-    // Subvolumes of btrfs and datasets of ZFS have devices of their own, and share their free space.
+    // Subvolumes of btrfs and datasets of ZFS have devices of their own, and share their free
+    // space.
     first.st_dev == second.st_dev
         || disk(one).0.available.abs_diff(disk(other).0.available) < TOLERANCE_BYTES
 }

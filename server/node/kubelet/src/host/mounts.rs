@@ -10,7 +10,8 @@ use tokio::process::Command;
 
 use super::{files, machine, program};
 
-/// After this, the server of a network file system counts as gone, as with the kubelet, and the unmount is forced.
+/// After this, the server of a network file system counts as gone, as with the kubelet, and the
+/// unmount is forced.
 const UNMOUNT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The mount points at and below a path, the deepest first.
@@ -39,7 +40,8 @@ pub fn is_mounted(path: &Path) -> Result<bool> {
     Ok(!below(path)?.is_empty())
 }
 
-/// Whether a folder with this unique name, or a part of it, is mounted in any mount namespace. Blocks.
+/// Whether a folder with this unique name, or a part of it, is mounted in any mount namespace.
+/// Blocks.
 pub fn is_bind_source(name: &str) -> bool {
     let mut namespaces = BTreeSet::new();
     files::list(Path::new("/proc")).iter().any(|process| {
@@ -88,7 +90,8 @@ pub async fn mount(
     program::run(Command::new("mount").args(arguments).arg(source).arg(target)).await
 }
 
-/// Mounts a file system in memory. Its content stays out of swap where the kernel can do that: from Linux 6.4.
+/// Mounts a file system in memory. Its content stays out of swap where the kernel can do that: from
+/// Linux 6.4.
 pub async fn mount_tmpfs(target: &Path, options: &str) -> Result<()> {
     if machine::swap().capacity > 0
         && mount("tmpfs", "tmpfs", target, &format!("{options},noswap")).await.is_ok()
@@ -103,7 +106,8 @@ pub async fn unmount_below(path: &Path) -> Result<()> {
     unmount_within(path, UNMOUNT_LIMIT).await
 }
 
-/// A call that waits for a dead server keeps its mount busy. Force ends all such calls, those of other pods too: it is for no live server.
+/// A call that waits for a dead server keeps its mount busy. Force ends all such calls, those of
+/// other pods too: it is for no live server.
 async fn unmount_within(path: &Path, limit: Duration) -> Result<()> {
     let gently = async {
         let outcome = unmount(path, &[]).await;

@@ -32,13 +32,14 @@ impl PodDirs {
         self.root.join("volumes")
     }
 
-    /// The folder of a volume as the kubelet names it, which drivers and backup tools rely on. `name` is that of the
-    /// PersistentVolume where there is one.
+    /// The folder of a volume as the kubelet names it, which drivers and backup tools rely on.
+    /// `name` is that of the PersistentVolume where there is one.
     pub fn volume(&self, plugin: &str, name: &str) -> PathBuf {
         self.volumes().join(format!("kubernetes.io~{plugin}")).join(name)
     }
 
-    /// The folder of a volume that an earlier release has set up. It stays there for as long as its pod: containers have it mounted.
+    /// The folder of a volume that an earlier release has set up. It stays there for as long as its
+    /// pod: containers have it mounted.
     pub fn adopted_volume(&self, name: &str) -> Option<PathBuf> {
         // By its entry in the folder: the volume may be a mount whose server is gone.
         files::list(&self.volumes()).into_iter().find(|path| files::name(path) == name)

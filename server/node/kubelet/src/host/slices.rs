@@ -1,4 +1,5 @@
-//! Slices of systemd, through `systemctl`: it needs no D-Bus, and a node calls it only when a pod starts, is resized or ends.
+//! Slices of systemd, through `systemctl`: it needs no D-Bus, and a node calls it only when a pod
+//! starts, is resized or ends.
 
 use std::path::Path;
 use std::process::Command;
@@ -11,11 +12,12 @@ use super::files;
 const PROPERTIES: &str = "/run/systemd/system.control";
 /// Units and drop-ins that last until the next boot.
 const RUNTIME_UNITS: &str = "/run/systemd/system";
-/// CRI-O's containers. Unlike containerd, it asks systemd to stop them as soon as a shutdown begins.
+/// CRI-O's containers. Unlike containerd, it asks systemd to stop them as soon as a shutdown
+/// begins.
 const CRIO_SCOPES: &str = "crio-.scope";
 
-/// Keeps a shutdown from stopping the slice at a cgroup path, and those above and below it. systemd would signal their
-/// containers while the agent runs the pre-stop hooks.
+/// Keeps a shutdown from stopping the slice at a cgroup path, and those above and below it. systemd
+/// would signal their containers while the agent runs the pre-stop hooks.
 pub fn exempt_from_shutdown(path: &str) -> Result<()> {
     // A drop-in of `a-.slice` applies to all slices whose names begin with `a-`.
     let below = format!("{}-.slice", files::name(Path::new(path)).trim_end_matches(".slice"));

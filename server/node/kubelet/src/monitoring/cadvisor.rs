@@ -1,6 +1,8 @@
-//! `/metrics/cadvisor`: the usage of the machine, the pods and their containers, read from their cgroups.
+//! `/metrics/cadvisor`: the usage of the machine, the pods and their containers, read from their
+//! cgroups.
 //!
-//! As with cAdvisor, a pod's own cgroup has no `container` and no `image`, and its sandbox has no `container` and all the traffic.
+//! As with cAdvisor, a pod's own cgroup has no `container` and no `image`, and its sandbox has no
+//! `container` and all the traffic.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -66,7 +68,8 @@ impl Scrape<'_> {
         let (namespace, pod) = (pod.metadata().namespace(), pod.metadata().name());
         let of_pod = Subject { id: &path, namespace, pod, ..Subject::default() };
         self.cgroup(of_pod);
-        // Each runtime and driver puts something else around the id. CRI-O has a second cgroup, for its monitor.
+        // Each runtime and driver puts something else around the id. CRI-O has a second cgroup, for
+        // its monitor.
         let children = self.cgroups.children(&path);
         let child = |id: &str| {
             children.iter().find(|child| child.contains(id) && !child.contains("conmon"))

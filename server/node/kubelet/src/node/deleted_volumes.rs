@@ -1,7 +1,9 @@
-//! The folders of deleted local volumes. They are kept for a time, so that `trireme undo` brings a claim back with its data.
+//! The folders of deleted local volumes. They are kept for a time, so that `trireme undo` brings a
+//! claim back with its data.
 //!
-//! The provisioner names each in an annotation of the Node, with the time of the deletion, and removes the annotation when the
-//! volume is created again. A folder stays where it is meanwhile. One that is in use when its time is over stays for good.
+//! The provisioner names each in an annotation of the Node, with the time of the deletion, and
+//! removes the annotation when the volume is created again. A folder stays where it is meanwhile.
+//! One that is in use when its time is over stays for good.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,8 +25,9 @@ const MOST: usize = 256;
 /// For a deleted pod to stop and to unmount its volumes, on a slow disk.
 const UNMOUNT_LIMIT: Duration = Duration::from_secs(30);
 
-/// When this process first saw each deletion. A volume's time must also be over by the monotonic clock, so that a wall clock
-/// that is ahead erases nothing. A restart of the agent keeps volumes longer, within the limits on their number and on the disk.
+/// When this process first saw each deletion. A volume's time must also be over by the monotonic
+/// clock, so that a wall clock that is ahead erases nothing. A restart of the agent keeps volumes
+/// longer, within the limits on their number and on the disk.
 #[derive(Default)]
 struct DeletionTimers(BTreeMap<(i64, String), Instant>);
 
@@ -53,7 +56,8 @@ impl DeletionTimers {
 #[derive(Default)]
 pub struct DeletedVolumes {
     timers: DeletionTimers,
-    /// Volumes that are dealt with, and still have their annotation: a master with a full disk refuses the write.
+    /// Volumes that are dealt with, and still have their annotation: a master with a full disk
+    /// refuses the write.
     unreported: BTreeSet<String>,
 }
 
@@ -162,7 +166,8 @@ async fn current_node(context: &Context) -> Result<Node> {
     Ok(Node::from_json(context.client.get(&context.node_path()).await?))
 }
 
-/// A pod without a grace period leaves the API before its node has unmounted its volumes, which would count as in use.
+/// A pod without a grace period leaves the API before its node has unmounted its volumes, which
+/// would count as in use.
 async fn wait_for_deleted_pods(context: &Context) {
     let stopped = async {
         for handle in context.pods.all() {
@@ -190,7 +195,8 @@ async fn is_in_use(context: &Context, folder: &Path) -> Result<bool> {
     Ok(tokio::task::spawn_blocking(move || mounts::is_bind_source(&name)).await?)
 }
 
-/// The time of deletion and the name of each deleted volume, the oldest first. One without a time counts as very old.
+/// The time of deletion and the name of each deleted volume, the oldest first. One without a time
+/// counts as very old.
 fn deleted(node: &Node) -> Vec<(i64, &str)> {
     let annotations = node.metadata().annotations().iter();
     let mut deleted: Vec<_> = annotations

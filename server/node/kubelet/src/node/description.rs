@@ -16,8 +16,8 @@ use crate::host::{files, machine, topology};
 
 /// The largest images that a Node lists, as by the kubelet.
 const IMAGES_MAX: usize = 50;
-/// What pods may need, and the API, the scheduler and the provisioner ask nodes for. In order. Unlike an annotation, the list
-/// is replaced after a downgrade.
+/// What pods may need, and the API, the scheduler and the provisioner ask nodes for. In order.
+/// Unlike an annotation, the list is replaced after a downgrade.
 const DECLARED_FEATURES: [&str; 5] = [
     "ExtendWebSocketsToKubelet",
     "InPlacePodLevelResourcesVerticalScaling",
@@ -25,7 +25,8 @@ const DECLARED_FEATURES: [&str; 5] = [
     "RestartAllContainersOnContainerExits",
     "TriremeLocalVolumes",
 ];
-/// Annotation of a Node whose external addresses are those of `--node-external-ip`. Load balancers serve on no others.
+/// Annotation of a Node whose external addresses are those of `--node-external-ip`. Load balancers
+/// serve on no others.
 pub const SERVES_EXTERNAL_IPS: &str = "trireme.io/serves-external-ips";
 /// Each pressure condition, with its reason when it does not hold and when it does.
 const PRESSURES: [(&str, [&str; 2]); 3] = [
@@ -143,7 +144,8 @@ fn machine_status(context: &Context, stored: &NodeStatus) -> NodeStatus {
     status
 }
 
-/// Capacity and allocatable. Extended resources that others have put into the capacity are allocatable in full.
+/// Capacity and allocatable. Extended resources that others have put into the capacity are
+/// allocatable in full.
 fn resources(context: &Context, stored: &NodeStatus) -> (MapOf<Amount>, MapOf<Amount>) {
     let (flags, huge_pages) = (&context.flags, machine::huge_pages());
     let cores = topology::cpu_count() as i64;

@@ -1,4 +1,5 @@
-//! The eviction manager: measures the machine and the pods, and ends one pod at a time while a threshold is crossed.
+//! The eviction manager: measures the machine and the pods, and ends one pod at a time while a
+//! threshold is crossed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,9 +22,11 @@ use crate::host::clock::seconds;
 use crate::host::machine::{self, Supply};
 use crate::stats;
 
-/// Between two measurements: half the kubelet's period, since a healthy node only reads three numbers.
+/// Between two measurements: half the kubelet's period, since a healthy node only reads three
+/// numbers.
 const PERIOD: Duration = Duration::from_secs(5);
-/// The next pod is chosen when the last has given back what it had, or this long after its grace period.
+/// The next pod is chosen when the last has given back what it had, or this long after its grace
+/// period.
 const RELEASE_LIMIT: Duration = Duration::from_secs(30);
 
 pub async fn run(context: Arc<Context>, mut monitor: Monitor, reclaimer: Arc<Reclaimer>) {
@@ -41,7 +44,8 @@ pub async fn run(context: Arc<Context>, mut monitor: Monitor, reclaimer: Arc<Rec
             let Supply { capacity, available } = gauge.measure(signal);
             (capacity, available)
         };
-        // A shortage that the reclaimer ends is no pressure: the condition would keep new pods away for minutes.
+        // A shortage that the reclaimer ends is no pressure: the condition would keep new pods away
+        // for minutes.
         let before = monitor.clone();
         let mut shortage = monitor.observe(begun.elapsed(), measure);
         if let Some(Shortage { signal, target, .. }) = shortage

@@ -12,7 +12,8 @@ use crate::context::Context;
 use crate::host::clock::now_us;
 use crate::logs;
 
-/// Between two rounds: a container that only prints overshoots its log's size by some times, not hundreds.
+/// Between two rounds: a container that only prints overshoots its log's size by some times, not
+/// hundreds.
 const PERIOD: Duration = Duration::from_secs(2);
 
 pub async fn run(context: Arc<Context>) {
@@ -58,8 +59,8 @@ async fn rotate_runtime_log(context: &Context) -> Result<()> {
     Ok(())
 }
 
-/// Moves the end of a log into one older file. containerd outlives the agent and cannot reopen its log, but it appends.
-/// A line that it writes between the copy and the truncation is lost.
+/// Moves the end of a log into one older file. containerd outlives the agent and cannot reopen its
+/// log, but it appends. A line that it writes between the copy and the truncation is lost.
 fn copy_and_truncate(log: &Path, max_bytes: u64) -> io::Result<()> {
     let mut file = File::options().read(true).write(true).open(log)?;
     file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(max_bytes)))?;

@@ -1,5 +1,6 @@
 //! The reclaimer of disk space: lists what no running pod needs, and removes it in the order of
-//! `server_pod_planner::policy::reclaim`. It measures the disk after each removal, because images share layers.
+//! `server_pod_planner::policy::reclaim`. It measures the disk after each removal, because images
+//! share layers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,8 @@ use crate::host::machine::{self, Supply};
 use crate::host::program;
 use crate::pod_table::{PodHandle, is_unfinished};
 
-/// Between two looks at the disks: short, because a master has only half a reserve left when its goal is missed.
+/// Between two looks at the disks: short, because a master has only half a reserve left when its
+/// goal is missed.
 const PERIOD: Duration = Duration::from_secs(2);
 /// The same after a goal was not reached: each attempt lists all images and containers.
 const RETRY_PERIOD: Duration = Duration::from_secs(10);
@@ -173,7 +175,8 @@ impl Pass<'_> {
                     unsettled = Some(next.class);
                 }
                 Ok(false) => {}
-                // On a disk that is quite full a removal can fail, and the next one is needed all the more.
+                // On a disk that is quite full a removal can fail, and the next one is needed all
+                // the more.
                 Err(error) => {
                     tracing::warn!("cannot remove {next}: {error:#}");
                     // Each further volume would wait for the masters again.
@@ -206,7 +209,8 @@ impl Pass<'_> {
         supply.capacity == 0 || supply.available >= self.goal.target
     }
 
-    /// The candidates on this disk. They are listed before each removal, because a new pod may need one.
+    /// The candidates on this disk. They are listed before each removal, because a new pod may need
+    /// one.
     async fn candidates(&self) -> Result<Vec<Candidate>> {
         let mut candidates = match self.candidates_of_runtime().await {
             Err(_) if machine::disk(self.directory).0.available < EXHAUSTED_BYTES => Vec::new(),
@@ -296,7 +300,8 @@ fn finished_containers(context: &Context) -> Vec<(Arc<PodHandle>, Instance)> {
     found
 }
 
-/// Returns when containerd has deleted the layers that nothing uses. CRI has no call for that; the deletion of a lease can wait for it.
+/// Returns when containerd has deleted the layers that nothing uses. CRI has no call for that; the
+/// deletion of a lease can wait for it.
 async fn collect_layers(context: &Context) -> Result<()> {
     const LEASE: &str = "trireme-reclaim";
     // An earlier attempt may have left it.

@@ -29,7 +29,8 @@ const REPORT_PERIOD: Duration = Duration::from_secs(300);
 const RUNTIME_GRACE: Duration = Duration::from_secs(30);
 /// A node with fenced pods goes to the next master when no renewal has succeeded for so long.
 const MASTER_PATIENCE: Duration = Duration::from_millis(1500);
-/// How long a node that returns waits for its pods' statuses. One pod's refused write must not keep the node out.
+/// How long a node that returns waits for its pods' statuses. One pod's refused write must not keep
+/// the node out.
 const POD_STATUS_LIMIT: Duration = Duration::from_secs(10);
 /// Between two looks at those statuses: about one write.
 const POD_STATUS_POLL: Duration = Duration::from_millis(50);
@@ -76,8 +77,8 @@ pub async fn keep_node(context: Arc<Context>) {
     }
 }
 
-/// Waits until the API calls no pod ready that is not. After a short power failure the pods have their last status, and only the
-/// Node's condition keeps them out of their Services.
+/// Waits until the API calls no pod ready that is not. After a short power failure the pods have
+/// their last status, and only the Node's condition keeps them out of their Services.
 async fn wait_for_pod_statuses(context: &Context) {
     let is_current = |handle: &PodHandle| {
         let is_ready = handle
@@ -128,7 +129,8 @@ impl StatusWriter {
 /// The key of a strategic merge patch that says how to merge a list.
 const PATCH_DIRECTIVE: &str = "$patch";
 
-/// Makes a patch replace the addresses if `--node-external-ip` is or was set. A merge by type removes none, and keeps one of two.
+/// Makes a patch replace the addresses if `--node-external-ip` is or was set. A merge by type
+/// removes none, and keeps one of two.
 fn replace_external_ips(context: &Context, stored: &Node, patch: &mut Node) {
     let is_set = !context.flags.node_external_ip.is_empty();
     if !is_set && !stored.metadata().annotations().contains_key(SERVES_EXTERNAL_IPS) {
@@ -181,7 +183,8 @@ fn with_times(mut status: NodeStatus, stored: &NodeStatus) -> (NodeStatus, bool)
     (status, transition)
 }
 
-/// Renews the Lease. A renewal does not wait for the one before it: fenced pods depend on the first that succeeds.
+/// Renews the Lease. A renewal does not wait for the one before it: fenced pods depend on the first
+/// that succeeds.
 pub async fn keep_lease(context: Arc<Context>) {
     LEASE_RENEWALS.add(["failed"], 0);
     let _ = context.node.subscribe().wait_for(|node| !node.metadata().uid().is_empty()).await;

@@ -1,6 +1,8 @@
-//! Graceful node shutdown: pods end with their hooks before the machine does, and controllers replace them at once.
+//! Graceful node shutdown: pods end with their hooks before the machine does, and controllers
+//! replace them at once.
 //!
-//! A pod that no controller would replace only stops its containers, which start again after the boot.
+//! A pod that no controller would replace only stops its containers, which start again after the
+//! boot.
 
 use std::time::Duration;
 
@@ -53,7 +55,8 @@ pub async fn end_pods(context: &Context, shutdown: Shutdown) {
     .await;
 }
 
-/// With another restart policy, a container that exits well on SIGTERM would count as having finished its work.
+/// With another restart policy, a container that exits well on SIGTERM would count as having
+/// finished its work.
 fn survives_boot(pod: &Pod) -> bool {
     matches!(controller_kind(pod), None | Some("Node"))
         && pod.spec().restart_policy() == Some(RestartPolicy::Always)

@@ -11,10 +11,12 @@ use tokio::time::timeout;
 use crate::containerd::PAUSE_IMAGE;
 use crate::context::Context;
 
-/// For the agent to read the archives that it finds at its start. An eviction waits no longer than for a pod's release.
+/// For the agent to read the archives that it finds at its start. An eviction waits no longer than
+/// for a pod's release.
 const ARCHIVES_LIMIT: Duration = Duration::from_secs(30);
 
-/// The images that neither a pod, nor the runtime, nor an archive has. Records the use of the others.
+/// The images that neither a pod, nor the runtime, nor an archive has. Records the use of the
+/// others.
 pub async fn list(context: &Context) -> Result<Vec<Candidate>> {
     if context.archived_images.lock().is_none() {
         let _ =
@@ -61,7 +63,8 @@ pub async fn list(context: &Context) -> Result<Vec<Candidate>> {
     Ok(candidates)
 }
 
-/// The ids or digests of the images of all containers, of containers that pods have yet to start, and of image volumes.
+/// The ids or digests of the images of all containers, of containers that pods have yet to start,
+/// and of image volumes.
 async fn used(context: &Context) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for pod in context.pods.active().iter().map(|handle| handle.pod()) {
@@ -74,7 +77,8 @@ async fn used(context: &Context) -> Result<BTreeSet<String>> {
 
     let mut used = BTreeSet::new();
     for name in names {
-        // A name that the runtime refuses must not stop the reclaimer. A runtime that is down fails the next call too.
+        // A name that the runtime refuses must not stop the reclaimer. A runtime that is down fails
+        // the next call too.
         if let Ok(Some(image)) = context.runtime.image(&name).await {
             used.insert(image.id);
         }

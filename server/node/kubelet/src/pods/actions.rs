@@ -26,8 +26,9 @@ use crate::volumes::{self, Volumes};
 
 /// The least time between a container's stop signal and SIGKILL, as with the kubelet.
 const GRACE_MIN_S: i64 = 2;
-/// `kubectl run -i` attaches to a ready container and misses what it has printed, but shows the log of one that has ended.
-/// So such a container is ready only after the time that the kubelet takes to notice it, in which short commands end.
+/// `kubectl run -i` attaches to a ready container and misses what it has printed, but shows the log
+/// of one that has ended. So such a container is ready only after the time that the kubelet takes
+/// to notice it, in which short commands end.
 const ATTACH_DELAY_S: i64 = 1;
 
 /// What an action has changed that the runtime does not show.

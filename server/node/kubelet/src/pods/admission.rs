@@ -1,4 +1,5 @@
-//! Admission of a new or resized pod: room on the node, which a critical pod takes from others, then devices and CPUs.
+//! Admission of a new or resized pod: room on the node, which a critical pod takes from others,
+//! then devices and CPUs.
 
 use api_types::View;
 use api_types::core::{Node, Pod};
@@ -11,7 +12,8 @@ use crate::context::Context;
 use crate::host::clock::{now_us, seconds};
 use crate::resources;
 
-/// A critical pod starts this long after the grace period of the pods that it preempts, even if they have not ended.
+/// A critical pod starts this long after the grace period of the pods that it preempts, even if
+/// they have not ended.
 const RELEASE_LIMIT_S: i64 = 10;
 
 pub async fn admit(context: &Context, pod: &Pod) -> Result<(), Kill> {

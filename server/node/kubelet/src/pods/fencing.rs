@@ -12,7 +12,8 @@ use crate::host::cgroups::Cgroups;
 /// Fences a pod if the node can. `None` for a pod that does not ask for that, or that ends anyway.
 pub async fn begin(context: &Context, pod: &Pod) -> Option<Fencing> {
     let failover = fencing::failover(pod)?;
-    // A promise is never made twice. If the record is gone, as after a boot, the pod's lease has expired.
+    // A promise is never made twice. If the record is gone, as after a boot, the pod's lease has
+    // expired.
     if fencing::is_promised(pod) || context.fence.pods().iter().any(|fenced| fenced == uid(pod)) {
         return Some(Fencing::Promised);
     }

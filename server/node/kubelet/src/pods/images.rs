@@ -100,7 +100,8 @@ impl Puller<'_> {
         })
     }
 
-    /// An archive may bring a missing image. A pull would fail on an offline machine, or fetch another image of that name.
+    /// An archive may bring a missing image. A pull would fail on an offline machine, or fetch
+    /// another image of that name.
     async fn wait_for_archives(&self, name: &str) {
         let mut awaits_archives = self.context.awaits_archives.subscribe();
         if *awaits_archives.borrow() && matches!(self.context.runtime.image(name).await, Ok(None)) {
@@ -217,7 +218,8 @@ impl Puller<'_> {
         }
     }
 
-    /// The logins for a repository: the pod's, the node's, those of credential providers, and the cluster's.
+    /// The logins for a repository: the pod's, the node's, those of credential providers, and the
+    /// cluster's.
     async fn logins(&self, repository: &str) -> Result<Vec<Login>> {
         let Self { context, pod, .. } = *self;
         let names = pod.spec().image_pull_secrets().iter().map(|secret| secret.name());

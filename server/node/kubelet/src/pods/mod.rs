@@ -1,4 +1,5 @@
-//! The pods of the node: the dispatcher gives each a worker, and tells it of changes in the API or in a manifest.
+//! The pods of the node: the dispatcher gives each a worker, and tells it of changes in the API or
+//! in a manifest.
 
 mod actions;
 mod admission;
@@ -129,7 +130,8 @@ impl Dispatcher {
         known.is_none().then(|| Worker::register(self.context.clone(), handle))
     }
 
-    /// Ends a pod that its source no longer has. Its replacement may run already, so only a static pod keeps its grace.
+    /// Ends a pod that its source no longer has. Its replacement may run already, so only a static
+    /// pod keeps its grace.
     fn remove(&self, handle: &PodHandle) {
         if handle.removed.set(()).is_err() {
             return;

@@ -1,4 +1,5 @@
-//! Reads a pod's sandboxes and containers from the runtime. Details are asked for only when a state has changed.
+//! Reads a pod's sandboxes and containers from the runtime. Details are asked for only when a state
+//! has changed.
 
 use std::cmp::Reverse;
 use std::fs::{self, File};
@@ -74,7 +75,8 @@ async fn inspect(
     let (mut status, dirs) =
         (context.runtime.container_status(&listed.id).await?, context.dirs(pod));
     let cri::ContainerMetadata { name, attempt } = status.metadata.take().unwrap_or_default();
-    // An agent was killed while it started this one, which is no failure of the container. CRI has no code for that.
+    // An agent was killed while it started this one, which is no failure of the container. CRI has
+    // no code for that.
     let interrupted = status.started_at == 0 && status.message.contains("context canceled");
     if let Some(container) = containers::named(pod, &name).filter(|_| status.started_at == 0) {
         status.message =

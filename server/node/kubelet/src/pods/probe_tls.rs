@@ -1,8 +1,9 @@
 //! TLS for HTTPS probes and hooks, which reaches the servers that Go's client reaches.
 //!
-//! A probe authenticates nobody: a pod's address is in no certificate. So neither the certificate nor its signature of the
-//! handshake is read, and any version and key will do. Go also offers four CBC suites that rustls lacks; they are added here.
-//! Their padding is not checked in constant time, so nothing of this may serve a connection that must keep a secret.
+//! A probe authenticates nobody: a pod's address is in no certificate. So neither the certificate
+//! nor its signature of the handshake is read, and any version and key will do. Go also offers four
+//! CBC suites that rustls lacks; they are added here. Their padding is not checked in constant
+//! time, so nothing of this may serve a connection that must keep a secret.
 
 use std::sync::{Arc, LazyLock};
 
@@ -54,8 +55,9 @@ pub fn config() -> Result<Arc<rustls::ClientConfig>, Error> {
     Ok(Arc::new(api_client::probe_tls(Arc::new(provider))?))
 }
 
-/// AES in CBC mode with an HMAC (RFC 5246, 6.2.3.2). Its key block has the keys of the MAC and then those of the cipher,
-/// where that of an AEAD has keys and then IVs. So rustls hands them over under those names.
+/// AES in CBC mode with an HMAC (RFC 5246, 6.2.3.2). Its key block has the keys of the MAC and then
+/// those of the cipher, where that of an AEAD has keys and then IVs. So rustls hands them over
+/// under those names.
 struct Cbc {
     key_bytes: usize,
 }

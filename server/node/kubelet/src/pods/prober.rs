@@ -19,8 +19,8 @@ use crate::context::Context;
 use crate::host::clock::{now_us, seconds};
 use crate::pod_table::PodHandle;
 
-/// Until its first success a readiness probe is repeated after this, doubled each time up to its period: most servers
-/// listen within a second of their start.
+/// Until its first success a readiness probe is repeated after this, doubled each time up to its
+/// period: most servers listen within a second of their start.
 const FIRST_RETRY: Duration = Duration::from_millis(500);
 
 /// The verdicts and tasks of a pod's running instances, by id.

@@ -1,4 +1,5 @@
-//! The relist (the kubelet's PLEG): asks the runtime for all sandboxes and containers, and wakes the pods that changed.
+//! The relist (the kubelet's PLEG): asks the runtime for all sandboxes and containers, and wakes
+//! the pods that changed.
 //!
 //! The runtime's events only say when to ask, so a lost one delays a status and falsifies none.
 

@@ -25,7 +25,8 @@ const PERIOD: Duration = Duration::from_secs(1);
 /// The node's mirror pods, by UID.
 pub type Mirrors = BTreeMap<String, Pod>;
 
-/// The digest of each manifest, and its last pod that was valid: a mistake in an edit stops nothing.
+/// The digest of each manifest, and its last pod that was valid: a mistake in an edit stops
+/// nothing.
 #[derive(Default)]
 pub struct Manifests(BTreeMap<PathBuf, (String, Option<Pod>)>);
 

@@ -1,4 +1,5 @@
-//! Writes a pod's status to the API, beside its worker: containers start and restart while no master answers.
+//! Writes a pod's status to the API, beside its worker: containers start and restart while no
+//! master answers.
 
 use std::convert::Infallible;
 use std::time::Duration;

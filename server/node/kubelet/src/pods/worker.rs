@@ -1,6 +1,8 @@
-//! The worker of one pod: observes, asks `server-pod-planner` for the next actions, starts them as tasks, and reports.
+//! The worker of one pod: observes, asks `server-pod-planner` for the next actions, starts them as
+//! tasks, and reports.
 //!
-//! A panic fails one round or one action. The pod's containers and probes go on, and the next round observes everything again.
+//! A panic fails one round or one action. The pod's containers and probes go on, and the next round
+//! observes everything again.
 
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
@@ -57,7 +59,8 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Adds a pod to the node's table. One that an earlier agent admitted gets its resources before any new one.
+    /// Adds a pod to the node's table. One that an earlier agent admitted gets its resources before
+    /// any new one.
     pub fn register(context: Arc<Context>, handle: Arc<PodHandle>) -> Self {
         let (desired, observed) = (handle.pod(), Observed::default());
         let status = desired.status().clone();
@@ -160,7 +163,8 @@ impl Worker {
         Ok(ControlFlow::Continue(again_at_us))
     }
 
-    /// Moves running containers to their CPUs: the shared ones change with each pod that has exclusive ones.
+    /// Moves running containers to their CPUs: the shared ones change with each pod that has
+    /// exclusive ones.
     async fn apply_cpusets(&mut self) -> Result<()> {
         let running: Vec<_> =
             self.observed.instances.iter().filter(|it| it.state == State::Running).collect();
@@ -181,7 +185,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Fences a pod that asks for it. Takes a new pod or rejects it, after earlier pods of the same name have ended.
+    /// Fences a pod that asks for it. Takes a new pod or rejects it, after earlier pods of the same
+    /// name have ended.
     async fn admit(&mut self) {
         let mut desired = self.handle.desired.subscribe();
         self.observed.fencing = tokio::select! {
@@ -215,7 +220,8 @@ impl Worker {
 
     /// One round. Returns when the next is due, if nothing happens before.
     async fn sync(&mut self, pod: Pod) -> Result<Option<i64>> {
-        // Instances that are seen for the first time were started with the version before, perhaps by an earlier agent.
+        // Instances that are seen for the first time were started with the version before, perhaps
+        // by an earlier agent.
         observe::refresh(&self.context, &self.pod, &mut self.observed).await?;
         self.accept(pod);
         self.observed.recall(&self.pod, &self.status);
@@ -471,7 +477,8 @@ impl Worker {
     }
 }
 
-/// A deleted pod without its spec, as an orphan is known: so a pod that the worker panics on can still be stopped and removed.
+/// A deleted pod without its spec, as an orphan is known: so a pod that the worker panics on can
+/// still be stopped and removed.
 fn stripped(pod: &Pod) -> Pod {
     let mut stripped = Pod::default();
     for field in [

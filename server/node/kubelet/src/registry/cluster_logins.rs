@@ -1,7 +1,8 @@
 //! The logins of the cluster's `registries.yaml`, and which host gets which login.
 //!
-//! A pull carries one login, which containerd gives to every mirror that asks unless the login names its host. So each host's
-//! login gets an attempt of its own, in which the other hosts are asked anonymously.
+//! A pull carries one login, which containerd gives to every mirror that asks unless the login
+//! names its host. So each host's login gets an attempt of its own, in which the other hosts are
+//! asked anonymously.
 
 use std::fs;
 
@@ -16,12 +17,14 @@ pub const CLUSTER_LOGINS: &str = "cluster-logins.json";
 pub const CLUSTER_HOSTS_MARK: &str =
     "# From the Secret kube-system/trireme-registries. Remove this line to keep changes.\n";
 
-/// The logins to try for a repository: the cluster's for its mirrors, then `own`, then the cluster's for its registry.
+/// The logins to try for a repository: the cluster's for its mirrors, then `own`, then the
+/// cluster's for its registry.
 pub fn with_cluster_logins(flags: &Flags, repository: &str, mut own: Vec<Login>) -> Vec<Login> {
     let registry = repository.split_once('/').map_or(repository, |(host, _)| host);
     let endpoint = endpoint_of(registry);
     let hosts = hosts_toml(flags, registry);
-    // An administrator's own file may put another server in the registry's place, which then needs the registry's login.
+    // An administrator's own file may put another server in the registry's place, which then needs
+    // the registry's login.
     if hosts.starts_with(CLUSTER_HOSTS_MARK) {
         for login in &mut own {
             login.host = Some(endpoint.clone());
@@ -58,7 +61,8 @@ pub(super) fn hosts_toml(flags: &Flags, registry: &str) -> String {
         .unwrap_or_default()
 }
 
-/// The hosts of the tables `[host."URL"]`, in the order of the file, which a TOML parser would lose.
+/// The hosts of the tables `[host."URL"]`, in the order of the file, which a TOML parser would
+/// lose.
 fn mirrors(hosts_toml: &str) -> impl Iterator<Item = &str> {
     let urls = hosts_toml
         .lines()

@@ -1,4 +1,5 @@
-//! The node's dealings with image registries: its own logins, credential providers, and the record of who has pulled what.
+//! The node's dealings with image registries: its own logins, credential providers, and the record
+//! of who has pulled what.
 
 mod cluster_logins;
 mod providers;
@@ -15,7 +16,8 @@ pub use providers::Providers;
 pub use pull_records::PullRecords;
 pub use rewrite::{Rewrite, rename, rewritten, with_repository};
 
-/// The node's own logins: the first `config.json` in the kubelet's places, or else the first `.dockercfg`.
+/// The node's own logins: the first `config.json` in the kubelet's places, or else the first
+/// `.dockercfg`.
 pub fn node_keyring(root_dir: &Path) -> Keyring {
     let (home, mut keyring) =
         (PathBuf::from(std::env::var_os("HOME").unwrap_or("/".into())), Keyring::default());

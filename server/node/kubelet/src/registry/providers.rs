@@ -1,4 +1,5 @@
-//! Credential providers: programs of the machine that give logins for registries, as those of the clouds do.
+//! Credential providers: programs of the machine that give logins for registries, as those of the
+//! clouds do.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,7 +32,8 @@ struct Provider {
     program: PathBuf,
     /// Its entry in the configuration.
     config: Value,
-    /// Answers and when they expire, by what they are for: a repository, a registry, or the empty text for all.
+    /// Answers and when they expire, by what they are for: a repository, a registry, or the empty
+    /// text for all.
     cache: Mutex<BTreeMap<String, (Instant, Keyring)>>,
 }
 

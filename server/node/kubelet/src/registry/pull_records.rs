@@ -1,7 +1,7 @@
 //! The records of pulls on disk. `server_pod_planner::policy::image_access` says what they mean.
 //!
-//! A pull with a pod's login is announced by a file before it begins, so that the image is never on the node with neither
-//! that file nor a record, however the agent ends.
+//! A pull with a pod's login is announced by a file before it begins, so that the image is never on
+//! the node with neither that file nor a record, however the agent ends.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -18,7 +18,8 @@ use crate::host::files::{self, digest};
 pub struct PullRecords {
     /// Holds a record for each image, named by the digest of its id. Locked while one changes.
     pulled: Mutex<PathBuf>,
-    /// Holds a file for each pull under way, named by the digests of the image's name and of the pod.
+    /// Holds a file for each pull under way, named by the digests of the image's name and of the
+    /// pod.
     pulling: PathBuf,
 }
 
@@ -30,7 +31,8 @@ impl PullRecords {
         }
     }
 
-    /// The record of an image; `None` when the agent has not pulled it. One that is damaged, or not written yet, admits nobody.
+    /// The record of an image; `None` when the agent has not pulled it. One that is damaged, or not
+    /// written yet, admits nobody.
     pub fn get(&self, name: &str, id: &str) -> Option<PullRecord> {
         let pulled = self.pulled.lock();
         match fs::read(pulled.join(digest(id))) {

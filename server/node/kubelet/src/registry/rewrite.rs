@@ -1,7 +1,8 @@
 //! `rewrite` of k3s' `registries.yaml`: mirrors that keep a registry's images under other paths.
 //!
-//! k3s patches containerd for this. Here the mirrors are the hosts of an alias, a registry that does not exist, so the real
-//! registry is never asked for a rewritten path. The node pulls from the alias, and then gives the image its original name.
+//! k3s patches containerd for this. Here the mirrors are the hosts of an alias, a registry that
+//! does not exist, so the real registry is never asked for a rewritten path. The node pulls from
+//! the alias, and then gives the image its original name.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -80,7 +81,8 @@ pub fn with_repository(image: &str, repository: &str) -> String {
     format!("{repository}{}", last.find([':', '@']).map_or("", |at| &last[at..]))
 }
 
-/// Moves an image's tags and digests from one repository to another, and waits until CRI shows that.
+/// Moves an image's tags and digests from one repository to another, and waits until CRI shows
+/// that.
 pub async fn rename(
     flags: &Flags,
     runtime: &Runtime,

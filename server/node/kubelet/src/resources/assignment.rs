@@ -1,4 +1,5 @@
-//! A pod's devices and CPUs: assigned at its admission, given to each container that starts, and freed at its end.
+//! A pod's devices and CPUs: assigned at its admission, given to each container that starts, and
+//! freed at its end.
 
 use std::time::Duration;
 
@@ -18,8 +19,9 @@ use super::{device_plugins, dra};
 use crate::cluster::uid;
 use crate::context::Context;
 
-/// How long a new pod waits for a plugin to register with an agent that has just started, and for the containers of pods
-/// that were deleted by force. Plugins look for a new agent every few seconds.
+/// How long a new pod waits for a plugin to register with an agent that has just started, and for
+/// the containers of pods that were deleted by force. Plugins look for a new agent every few
+/// seconds.
 const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// Gives a new pod its devices and exclusive CPUs, or none of them.
@@ -80,7 +82,8 @@ pub fn release(context: &Context, uid: &str) {
     }
 }
 
-/// Prepares the devices of a container that is about to start, and returns what plugins and drivers add to it.
+/// Prepares the devices of a container that is about to start, and returns what plugins and drivers
+/// add to it.
 pub async fn edits(context: &Context, pod: &Pod, container: Container<'_>) -> Result<Edits> {
     let resources = &context.resources;
     // The pod was admitted before the plugin first registered, or a checkpoint was lost.

@@ -1,4 +1,5 @@
-//! Device plugins: their registration at `kubelet.sock`, their lists of devices, and the calls to them.
+//! Device plugins: their registration at `kubelet.sock`, their lists of devices, and the calls to
+//! them.
 
 use std::os::unix::fs::FileTypeExt;
 use std::path::PathBuf;
@@ -29,7 +30,8 @@ const PRE_START_LIMIT: Duration = Duration::from_secs(30);
 /// Between two attempts to reach a plugin that has registered before it listens.
 const CONNECT_RETRY: Duration = Duration::from_millis(200);
 
-/// Serves `kubelet.sock`. Plugins register again when they see that it is new, or that their own socket has gone.
+/// Serves `kubelet.sock`. Plugins register again when they see that it is new, or that their own
+/// socket has gone.
 pub async fn serve(context: Arc<Context>) {
     let folder = context.flags.device_plugins_dir();
     for path in files::list(&folder)

@@ -1,4 +1,5 @@
-//! DRA drivers: their connections, the preparation of claims, and the removal of the slices of a driver that is gone.
+//! DRA drivers: their connections, the preparation of claims, and the removal of the slices of a
+//! driver that is gone.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,8 @@ const API: &str = "/apis/resource.k8s.io/v1";
 /// The versions of the two protocols, the preferred one first. They are alike on the wire.
 const SERVICES: [&str; 2] = ["v1.DRAPlugin", "v1beta1.DRAPlugin"];
 const HEALTH_SERVICES: [&str; 2] = ["v1.DRAResourceHealth", "v1alpha1.DRAResourceHealth"];
-/// The kubelet's times: for a call, before a driver counts as gone, and between two requests for its devices' health.
+/// The kubelet's times: for a call, before a driver counts as gone, and between two requests for
+/// its devices' health.
 const CALL_LIMIT: Duration = Duration::from_secs(45);
 const GONE_AFTER: Duration = Duration::from_secs(30);
 const HEALTH_RETRY: Duration = Duration::from_secs(5);
@@ -84,7 +86,8 @@ async fn follow(context: &Arc<Context>, driver: &Arc<Driver>, socket: &Path, hea
     }
 }
 
-/// Stops using an instance of a driver. Without another, the driver's slices go, so that no more pods are scheduled for it.
+/// Stops using an instance of a driver. Without another, the driver's slices go, so that no more
+/// pods are scheduled for it.
 fn withdraw(context: &Arc<Context>, driver: &Arc<Driver>) {
     context
         .resources
@@ -108,9 +111,11 @@ fn withdraw(context: &Arc<Context>, driver: &Arc<Driver>) {
     });
 }
 
-/// Removes the node's ResourceSlices of a driver, or of all. A driver that runs publishes its own again.
+/// Removes the node's ResourceSlices of a driver, or of all. A driver that runs publishes its own
+/// again.
 pub async fn remove_slices(context: Arc<Context>, driver: Option<String>) {
-    // Not before a master answers: a late attempt would remove what drivers have published meanwhile.
+    // Not before a master answers: a late attempt would remove what drivers have published
+    // meanwhile.
     let _ = context.node.subscribe().wait_for(|node| !node.metadata().uid().is_empty()).await;
     let of_driver = driver.map(|name| format!(",spec.driver%3D{name}")).unwrap_or_default();
     let path =

@@ -23,7 +23,8 @@ pub struct ResourceFlags {
     /// CPUs never assigned exclusively, such as 0-1,4. Replaces cpu in --system-reserved.
     #[arg(long, value_name = "LIST", value_parser = cpu_list)]
     pub reserved_cpus: Option<CpuSet>,
-    /// How a container's CPUs and devices are aligned on NUMA nodes: none, best-effort, restricted or single-numa-node.
+    /// How a container's CPUs and devices are aligned on NUMA nodes: none, best-effort, restricted
+    /// or single-numa-node.
     #[arg(long, default_value = "none")]
     pub topology_manager_policy: Policy,
     /// Whether each container is aligned on its own, or the pod as a whole.

@@ -1,6 +1,7 @@
 //! Devices and exclusive CPUs: device plugins, DRA drivers, and the pod resources API.
 //!
-//! `server_pod_planner::resources` decides. Nothing here polls: tasks wait on sockets, on a folder, and on the ledger.
+//! `server_pod_planner::resources` decides. Nothing here polls: tasks wait on sockets, on a folder,
+//! and on the ledger.
 
 mod assignment;
 mod device_plugins;
@@ -25,7 +26,8 @@ pub use messages::Edits;
 use crate::context::Context;
 use crate::host::clock::{now_us, sleep_until};
 
-/// Reads the checkpoints, and starts the tasks. `reserved_milli` is the processor time that pods do not get.
+/// Reads the checkpoints, and starts the tasks. `reserved_milli` is the processor time that pods do
+/// not get.
 pub fn start(context: &Arc<Context>, reserved_milli: i64, tasks: &mut JoinSet<()>) -> Result<()> {
     context.resources.restore(context.flags.resources.ledger(reserved_milli)?);
     report_counts(context);

@@ -1,4 +1,5 @@
-//! The plugin watcher: a socket in `plugins_registry` announces a CSI driver, a DRA driver or a device plugin.
+//! The plugin watcher: a socket in `plugins_registry` announces a CSI driver, a DRA driver or a
+//! device plugin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -18,10 +19,12 @@ use crate::host::files;
 use crate::host::folder_watch::FolderWatch;
 use crate::volumes::csi::registration as csi;
 
-/// The first and the longest pause after a failure. A new socket may not listen yet; that of a killed plugin never will.
+/// The first and the longest pause after a failure. A new socket may not listen yet; that of a
+/// killed plugin never will.
 const RETRY: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(15));
 
-/// A socket, with the time at which it was made: a plugin that restarts makes a new one under the same name.
+/// A socket, with the time at which it was made: a plugin that restarts makes a new one under the
+/// same name.
 type Socket = (PathBuf, i64, i64);
 
 #[derive(Clone)]

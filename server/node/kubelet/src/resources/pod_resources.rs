@@ -1,4 +1,5 @@
-//! The pod resources API: tells monitoring agents and network plugins which devices and CPUs each container has.
+//! The pod resources API: tells monitoring agents and network plugins which devices and CPUs each
+//! container has.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,7 @@
 //! The ledger with its checkpoints, and the plugins that are connected.
 //!
-//! The checkpoints have the kubelet's names and forms. Those of devices and CPUs lack its checksum, a hash of Go's values.
+//! The checkpoints have the kubelet's names and forms. Those of devices and CPUs lack its checksum,
+//! a hash of Go's values.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};

@@ -1,4 +1,5 @@
-//! Delegated authentication and authorization: the masters review tokens and decide. Nobody is served anonymously.
+//! Delegated authentication and authorization: the masters review tokens and decide. Nobody is
+//! served anonymously.
 
 use api_types::authentication::TokenReview;
 use api_types::authorization::{SubjectAccessReview, SubjectAccessReviewSpec};

@@ -82,7 +82,8 @@ fn instance(handle: &PodHandle, name: &str, previous: bool) -> Result<Instance, 
 impl LogStream {
     async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
         while self.bytes_left > 0 {
-            // Asked before reading, so that the last lines of a container that has just ended are not lost.
+            // Asked before reading, so that the last lines of a container that has just ended are
+            // not lost.
             let growing = self
                 .handle
                 .report()

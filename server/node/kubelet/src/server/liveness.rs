@@ -1,4 +1,5 @@
-//! What the leader asks through a tunnel to find dead nodes: this node's heartbeats, and whether it reaches another node.
+//! What the leader asks through a tunnel to find dead nodes: this node's heartbeats, and whether it
+//! reaches another node.
 
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -13,7 +14,8 @@ use tokio::time::{sleep, timeout};
 
 /// Between two heartbeats. The leader waits for half as long again.
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
-/// A probe ends before the kernel would repeat a lost SYN, so it makes several attempts, this far apart.
+/// A probe ends before the kernel would repeat a lost SYN, so it makes several attempts, this far
+/// apart.
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(150);
 const ATTEMPTS: u32 = 3;
 /// How long the first attempt waits. All end together.
@@ -27,8 +29,8 @@ pub fn heartbeats() -> Body {
     }))
 }
 
-/// 200 when the machine at an address answers, 504 when it does not, and 500 when this node cannot tell. A refusal is an
-/// answer: the kernel runs, and so do the pods of an agent that restarts.
+/// 200 when the machine at an address answers, 504 when it does not, and 500 when this node cannot
+/// tell. A refusal is an answer: the kernel runs, and so do the pods of an agent that restarts.
 pub async fn probe(target: SocketAddr) -> StatusCode {
     let attempt = |number: u32| async move {
         sleep(ATTEMPT_PAUSE * number).await;

@@ -169,7 +169,8 @@ impl Server {
                     .into_response()
             }
             ["configz"] => axum::Json(configz::document(&self.context)).into_response(),
-            // Unlike the kubelet's, it has the series of `/metrics/resource` too: the releases serve them here.
+            // Unlike the kubelet's, it has the series of `/metrics/resource` too: the releases
+            // serve them here.
             ["metrics"] => {
                 self.scrape(metrics::of_node, self.resource_metrics().await.unwrap_or_default())
                     .await?

@@ -50,8 +50,8 @@ pub fn serve(root: &Path, path: &str) -> Result<Response, Refusal> {
     }
 }
 
-/// Holds a file, and gives a path that leads to it for as long. Pods may write links into the folder, so it is the open file
-/// that must lie below the root.
+/// Holds a file, and gives a path that leads to it for as long. Pods may write links into the
+/// folder, so it is the open file that must lie below the root.
 fn open_below(root: &Path, relative: &str) -> Option<(rustix::fd::OwnedFd, PathBuf)> {
     let root = root.canonicalize().ok()?;
     // Behind a link of /proc are the files of containers, whose own /var/log would pass for ours.

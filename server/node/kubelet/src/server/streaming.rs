@@ -1,6 +1,7 @@
 //! exec, attach and port-forward: joins the client with the runtime's streaming server.
 //!
-//! The runtime speaks SPDY, and WebSocket up to v4: those connections are spliced. Newer protocols are translated to SPDY.
+//! The runtime speaks SPDY, and WebSocket up to v4: those connections are spliced. Newer protocols
+//! are translated to SPDY.
 
 use anyhow::{Context, Result};
 use axum::body::Body;

@@ -1,5 +1,6 @@
-//! The node's end of the tunnels: it keeps a connection to each master, on which that master asks with HTTP/2's CONNECT
-//! for connections to the node and its pods. So masters need no route to either.
+//! The node's end of the tunnels: it keeps a connection to each master, on which that master asks
+//! with HTTP/2's CONNECT for connections to the node and its pods. So masters need no route to
+//! either.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -22,7 +23,8 @@ use super::liveness;
 use super::request::Refusal;
 use crate::context::Context;
 
-/// Between two questions for the masters' addresses, and between pings: a new or dead master is noticed within this.
+/// Between two questions for the masters' addresses, and between pings: a new or dead master is
+/// noticed within this.
 const PERIOD: Duration = Duration::from_secs(10);
 /// After a tunnel has closed: a master restarts in about this time.
 const RETRY: Duration = Duration::from_secs(1);
@@ -55,8 +57,9 @@ pub async fn run(context: Arc<Context>) {
     }
 }
 
-/// A master cuts a tunnel when its certificate expires, so each new certificate opens another. The master sends new streams
-/// through the newest, and closes an earlier one when its last stream has ended.
+/// A master cuts a tunnel when its certificate expires, so each new certificate opens another. The
+/// master sends new streams through the newest, and closes an earlier one when its last stream has
+/// ended.
 async fn keep_open(context: Arc<Context>, master: String) {
     let mut renewals = context.client.renewals();
     let mut draining = JoinSet::new();

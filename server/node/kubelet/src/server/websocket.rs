@@ -20,7 +20,8 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 const CLOSE_CHANNEL: u8 = 255;
 /// As much as the runtime writes at once.
 const BUFFER_BYTES: usize = 32 << 10;
-/// How long the client may take to read the end. Closing the socket sooner would discard what it has not read.
+/// How long the client may take to read the end. Closing the socket sooner would discard what it
+/// has not read.
 const CLOSE_LIMIT: Duration = Duration::from_secs(60);
 
 type Connection = TokioIo<Upgraded>;
@@ -146,7 +147,8 @@ impl Translation {
         }
     }
 
-    /// Ends well only after the command's status: clients take a clean close without one for exit code 0.
+    /// Ends well only after the command's status: clients take a clean close without one for exit
+    /// code 0.
     async fn forward_output(
         self,
         channels: &[u8],

@@ -1,5 +1,5 @@
-//! Atomic updates of a volume's files, in the layout that programs watch for: each name is a link into `..data`, and
-//! `..data` a link to the present version.
+//! Atomic updates of a volume's files, in the layout that programs watch for: each name is a link
+//! into `..data`, and `..data` a link to the present version.
 
 use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
@@ -14,7 +14,8 @@ use crate::host::files;
 
 const DATA: &str = "..data";
 
-/// Makes `content` the files of a volume. Versions are named by their content, so writing the same again changes nothing.
+/// Makes `content` the files of a volume. Versions are named by their content, so writing the same
+/// again changes nothing.
 pub fn write(volume: &Path, content: &Files, group: Option<u32>) -> Result<()> {
     share(volume, group)?;
     let mut hash = Sha256::new();

@@ -1,4 +1,5 @@
-//! Sources of projected volumes that are asked for and expire: tokens, pod certificates and trust bundles.
+//! Sources of projected volumes that are asked for and expire: tokens, pod certificates and trust
+//! bundles.
 
 use std::time::Duration;
 
@@ -22,7 +23,8 @@ use crate::context::Context;
 use crate::host::clock::now_us;
 
 const CERTIFICATES: &str = "/apis/certificates.k8s.io/v1";
-/// A token is renewed after this part of its life, and after a day at the latest, as by the kubelet.
+/// A token is renewed after this part of its life, and after a day at the latest, as by the
+/// kubelet.
 const RENEW_AT_PERCENT: i64 = 80;
 const RENEW_MAX_S: i64 = 86_400;
 /// Trust bundles are read again after the period in which the kubelet updates volumes.
@@ -44,7 +46,8 @@ impl Credential {
         Self { files, renew_at_us, fetched_at_us: now_us() }
     }
 
-    /// Whether it must be fetched again. One from the future was fetched while the clock was ahead, and may not be valid yet.
+    /// Whether it must be fetched again. One from the future was fetched while the clock was ahead,
+    /// and may not be valid yet.
     pub fn is_due(&self, now_us: i64) -> bool {
         !(self.fetched_at_us..self.renew_at_us).contains(&now_us)
     }

@@ -1,4 +1,5 @@
-//! Image volumes with a containerd whose CRI lacks them, or their sub-paths: `ctr` mounts a read-only view of the image.
+//! Image volumes with a containerd whose CRI lacks them, or their sub-paths: `ctr` mounts a
+//! read-only view of the image.
 
 use std::fs;
 
@@ -14,7 +15,8 @@ pub async fn mount(flags: &Flags, image_id: &str, dirs: &PodDirs, name: &str) ->
     if !mounts::is_mounted(&path)? {
         fs::create_dir_all(&path)?;
         program::run(program::ctr(flags).args(["images", "mount", image_id]).arg(&path)).await?;
-        // The view's lease ends after a day. As a root of containerd's garbage collector it lives as long as the pod.
+        // The view's lease ends after a day. As a root of containerd's garbage collector it lives
+        // as long as the pod.
         program::run(
             program::ctr(flags)
                 .args(["snapshots", "label"])

@@ -1,4 +1,5 @@
-//! Local PersistentVolumes: a folder of the node, or a disk that gets a file system when it has none.
+//! Local PersistentVolumes: a folder of the node, or a disk that gets a file system when it has
+//! none.
 
 use std::fs::File;
 use std::io::Read;
@@ -39,7 +40,8 @@ pub async fn mount(
         .await
 }
 
-/// Gives the file system that is mounted at `path` the size of its disk. A folder and a raw disk need nothing.
+/// Gives the file system that is mounted at `path` the size of its disk. A folder and a raw disk
+/// need nothing.
 pub async fn grow(source: &LocalVolumeSource, path: &Path) -> Result<()> {
     let disk = Path::new(source.path());
     if !is_disk(disk) || !path.is_dir() {

@@ -1,7 +1,9 @@
-//! The directories of the built-in provisioner's volumes. The node creates each for its first pod, and never again.
+//! The directories of the built-in provisioner's volumes. The node creates each for its first pod,
+//! and never again.
 //!
-//! A directory that is absent later means a replaced machine or an unmounted disk, and a database must not start empty there.
-//! The evidence is in the API, because a marker on the node would be lost together with the directory.
+//! A directory that is absent later means a replaced machine or an unmounted disk, and a database
+//! must not start empty there. The evidence is in the API, because a marker on the node would be
+//! lost together with the directory.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -19,20 +21,23 @@ use crate::host::{files, mounts};
 /// A provisioned volume of a pod. Containers mount the directory itself.
 pub struct ProvisionedVolume {
     pub directory: PathBuf,
-    /// Where backup tools look for a `local` volume, below the pod's directory. `None` for a `hostPath` volume.
+    /// Where backup tools look for a `local` volume, below the pod's directory. `None` for a
+    /// `hostPath` volume.
     pub mount_point: Option<PathBuf>,
     pub takes_fs_group: bool,
 }
 
 impl ProvisionedVolume {
-    /// Fails if the directory is absent. Mounts a `local` volume, and does so again after a restore has replaced the directory.
+    /// Fails if the directory is absent. Mounts a `local` volume, and does so again after a restore
+    /// has replaced the directory.
     pub async fn prepare(&self, context: &Context, pod: &Pod) -> Result<()> {
         check_exists(self.directory.clone()).await?;
         let Some(mount_point) = &self.mount_point else { return Ok(()) };
         if file_id(mount_point).await? == file_id(&self.directory).await? {
             return Ok(());
         }
-        // The mount records that this is done, so that a restarted agent leaves the modes that containers have set.
+        // The mount records that this is done, so that a restarted agent leaves the modes that
+        // containers have set.
         if self.takes_fs_group && !self.is_in_use(context, files::name(mount_point)).await? {
             ownership::apply_fs_group(pod, &self.directory).await?;
         }
@@ -40,7 +45,8 @@ impl ProvisionedVolume {
         mounts::mount("none", &self.directory, mount_point, "bind").await
     }
 
-    /// Whether a pod has mounted the directory. One that still waits for another volume has applied no `fsGroup`.
+    /// Whether a pod has mounted the directory. One that still waits for another volume has applied
+    /// no `fsGroup`.
     async fn is_in_use(&self, context: &Context, name: &str) -> Result<bool> {
         let id = file_id(&self.directory).await?;
         for handle in context.pods.active() {

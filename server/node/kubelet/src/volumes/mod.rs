@@ -1,7 +1,8 @@
 //! The volumes of a pod. Setting up and tearing down can be repeated, by another agent too.
 //!
-//! A network file system without its server blocks each call for as long as the server is gone. So what looks into a
-//! volume runs on a thread of its own, and holds up neither other pods nor the deletion of its pod.
+//! A network file system without its server blocks each call for as long as the server is gone. So
+//! what looks into a volume runs on a thread of its own, and holds up neither other pods nor the
+//! deletion of its pod.
 
 mod atomic_writer;
 mod credentials;
@@ -52,13 +53,15 @@ pub struct Volume {
     pub relabel: bool,
 }
 
-/// The volumes of a pod that are set up. Image volumes are not among them: the runtime mounts those.
+/// The volumes of a pod that are set up. Image volumes are not among them: the runtime mounts
+/// those.
 #[derive(Default)]
 pub struct Volumes {
     pub by_name: BTreeMap<String, Volume>,
     /// The groups that its PersistentVolumes add to all containers.
     pub groups: BTreeSet<u32>,
-    /// The volumes of the built-in provisioner. Containers that start together prepare them in turn.
+    /// The volumes of the built-in provisioner. Containers that start together prepare them in
+    /// turn.
     provisioned: Mutex<Vec<ProvisionedVolume>>,
     /// Keep projected, local and CSI volumes up to date, until this is dropped.
     refreshers: JoinSet<()>,
@@ -70,7 +73,8 @@ impl Volumes {
         needed(pod).all(|volume| self.by_name.contains_key(volume.name()))
     }
 
-    /// Fails if the directory of a provisioned volume is absent: the runtime would start a container on an empty one.
+    /// Fails if the directory of a provisioned volume is absent: the runtime would start a
+    /// container on an empty one.
     pub async fn prepare_directories(&self, context: &Context, pod: &Pod) -> Result<()> {
         for volume in self.provisioned.lock().await.iter() {
             Box::pin(volume.prepare(context, pod)).await?;
@@ -91,7 +95,8 @@ impl Volumes {
             let plugin = VolumePlugin { name: plugin.clone(), is_set_up };
             handle.volume_plugins.lock().insert(source.name().to_owned(), plugin);
         };
-        // Noted before the check, so that of two pods that come at once, one at least sees the other.
+        // Noted before the check, so that of two pods that come at once, one at least sees the
+        // other.
         note(false);
         if let Some(persistent) = &persistent {
             if let Err(error) = check_access_mode(context, &handle.pod(), source, persistent) {
@@ -218,7 +223,8 @@ impl Volumes {
     }
 }
 
-/// A pod that `is_running` keeps its mounts and gets its tokens renewed, even if a directory is absent.
+/// A pod that `is_running` keeps its mounts and gets its tokens renewed, even if a directory is
+/// absent.
 pub async fn set_up(
     context: &Arc<Context>,
     handle: &Arc<PodHandle>,
@@ -280,7 +286,8 @@ fn plugin_name(volume: &VolumeSpec, persistent: Option<&PersistentVolume>) -> St
     }
 }
 
-/// The PersistentVolume behind a volume that is a claim. A new one of the built-in provisioner gets its directory.
+/// The PersistentVolume behind a volume that is a claim. A new one of the built-in provisioner gets
+/// its directory.
 async fn bound_volume(
     context: &Context,
     pod: &Pod,
@@ -333,7 +340,8 @@ fn other_users(context: &Context, pod: &Pod, volume: &VolumeSpec) -> Vec<bool> {
     found
 }
 
-/// Refuses a `ReadWriteOncePod` volume that another pod has. The scheduler sees to that only for the pods that it places.
+/// Refuses a `ReadWriteOncePod` volume that another pod has. The scheduler sees to that only for
+/// the pods that it places.
 fn check_access_mode(
     context: &Context,
     pod: &Pod,

@@ -1,4 +1,5 @@
-//! Volumes whose files come from the API. They are written again as soon as a source changes or a token is due.
+//! Volumes whose files come from the API. They are written again as soon as a source changes or a
+//! token is due.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -19,9 +20,11 @@ use crate::host::clock::{now_us, sleep_until};
 use crate::host::{files, mounts};
 use crate::pod_table::PodHandle;
 
-/// After a failed update, and the least time between renewals. Containers keep the last files meanwhile.
+/// After a failed update, and the least time between renewals. Containers keep the last files
+/// meanwhile.
 const RETRY_US: i64 = 10_000_000;
-/// Between two looks at the wall clock, whose correction makes credentials due. The kubelet updates volumes as often.
+/// Between two looks at the wall clock, whose correction makes credentials due. The kubelet updates
+/// volumes as often.
 const CLOCK_PERIOD: Duration = Duration::from_secs(60);
 
 pub struct Writer {

@@ -1,4 +1,5 @@
-//! Paths inside a volume. Containers control a volume's links, so the kernel resolves these paths and keeps them inside.
+//! Paths inside a volume. Containers control a volume's links, so the kernel resolves these paths
+//! and keeps them inside.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -13,8 +14,8 @@ use crate::host::mounts;
 /// The most that is read of a file of variables.
 const READ_MAX_BYTES: u64 = 1 << 20;
 
-/// Opens a path whose links, absolute ones too, end inside the volume. What they led to is opened without following any, so a
-/// link that changes meanwhile leads nowhere.
+/// Opens a path whose links, absolute ones too, end inside the volume. What they led to is opened
+/// without following any, so a link that changes meanwhile leads nowhere.
 fn open(volume: &Path, path: &Path) -> Result<File> {
     let volume = volume.canonicalize()?;
     let resolved = volume.join(path).canonicalize()?;
@@ -55,8 +56,8 @@ fn open_or_create(volume: &Path, path: &str) -> Result<File> {
     Ok(reached)
 }
 
-/// Bind-mounts a `subPath` of a volume into `folder`, and returns the mount point. Errors do not name the path: a variable from a
-/// Secret may stand in it.
+/// Bind-mounts a `subPath` of a volume into `folder`, and returns the mount point. Errors do not
+/// name the path: a variable from a Secret may stand in it.
 pub async fn bind(volume: &Path, path: &str, folder: PathBuf) -> Result<PathBuf> {
     let (volume, path) = (volume.to_owned(), path.to_owned());
     let find = move || {

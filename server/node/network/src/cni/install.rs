@@ -1,4 +1,5 @@
-//! The plugin's files in the runtime's folders. With them, the runtime reports that the network is ready.
+//! The plugin's files in the runtime's folders. With them, the runtime reports that the network is
+//! ready.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -1,4 +1,5 @@
-//! The CNI plugin. The runtime starts this binary as `plugin`, which passes the call to the `server` in the running agent.
+//! The CNI plugin. The runtime starts this binary as `plugin`, which passes the call to the
+//! `server` in the running agent.
 
 mod call;
 pub mod install;

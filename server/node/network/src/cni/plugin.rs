@@ -54,7 +54,8 @@ fn run(command: String) -> Result<Value> {
 pub(super) fn ask_agent(call: &Call) -> Result<Value> {
     match exchange(call) {
         Ok(answer) => answer.map_err(|message| anyhow!(message)),
-        // A pod's network works without the agent. At its start, CRI-O forgets the addresses of a pod that fails the check.
+        // A pod's network works without the agent. At its start, CRI-O forgets the addresses of a
+        // pod that fails the check.
         Err(_) if call.command == "CHECK" => Ok(Value::Null),
         Err(error) => Err(error),
     }

@@ -1,4 +1,5 @@
-//! The sandboxes in this node's pod network. An address is recorded first, then its rules are in force, then its link exists.
+//! The sandboxes in this node's pod network. An address is recorded first, then its rules are in
+//! force, then its link exists.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -79,7 +80,8 @@ impl Sandboxes {
         Ok(())
     }
 
-    /// Connects the pods again whose route or neighbour another program has removed, or whose link it has set down.
+    /// Connects the pods again whose route or neighbour another program has removed, or whose link
+    /// it has set down.
     pub async fn repair(&self) -> Result<()> {
         let records = self.records.lock().await;
         let (routes, neighbours) =

@@ -14,7 +14,8 @@ use super::call::Call;
 use super::plugin::ask_agent;
 use crate::run_dir;
 
-/// A pod's network without a container. No NetworkPolicy selects it, and it ends with this process at the latest.
+/// A pod's network without a container. No NetworkPolicy selects it, and it ends with this process
+/// at the latest.
 pub struct TestPod {
     /// Its first address.
     pub address: IpAddr,

@@ -1,7 +1,7 @@
 //! A pod's link: a veth pair to the node, without a bridge.
 //!
-//! The node routes every packet, also between two of its pods, so its rules see them all. Both ends know each other's MAC
-//! address, so the first packet waits for nothing.
+//! The node routes every packet, also between two of its pods, so its rules see them all. Both ends
+//! know each other's MAC address, so the first packet waits for nothing.
 
 use std::fs::File;
 use std::net::IpAddr;

@@ -1,4 +1,5 @@
-//! Asks other servers. Each question has a new port and a random id, against forged responses (RFC 5452).
+//! Asks other servers. Each question has a new port and a random id, against forged responses (RFC
+//! 5452).
 
 use std::collections::HashMap;
 use std::io;
@@ -29,13 +30,14 @@ const HEAD_START: Duration = Duration::from_millis(300);
 const ANSWER_LIMIT: Duration = Duration::from_secs(4);
 /// A question is sent again after this without an answer.
 const RESEND_PERIOD: Duration = Duration::from_millis(700);
-/// A server that has left so many questions with EDNS unanswered may be behind something that drops them.
+/// A server that has left so many questions with EDNS unanswered may be behind something that drops
+/// them.
 const SENT_WITH_EDNS: usize = 3;
-/// Further questions fail at once, as with the Corefile that kubeadm writes. That also ends a loop of servers that forward to
-/// each other.
+/// Further questions fail at once, as with the Corefile that kubeadm writes. That also ends a loop
+/// of servers that forward to each other.
 const IN_FLIGHT_MAX: u64 = 1000;
-/// Of the process's limit of open files, a question counts for so many: a socket for each of three servers, and one for the rest
-/// of the agent.
+/// Of the process's limit of open files, a question counts for so many: a socket for each of three
+/// servers, and one for the rest of the agent.
 const FILES_PER_QUESTION: u64 = 4;
 /// The bit in a message's third byte that says that it is cut (RFC 1035, 4.1.1).
 const TRUNCATED: u8 = 0x02;
@@ -103,7 +105,8 @@ impl Forwarder {
         Some(timeout(ANSWER_LIMIT, select_ok(attempts)).await.ok()?.ok()?.0)
     }
 
-    /// A domain gets no more places than stay free, so one whose servers are dead leaves half of them to the others.
+    /// A domain gets no more places than stay free, so one whose servers are dead leaves half of
+    /// them to the others.
     fn place(&self, domain: Name) -> Option<Place<'_>> {
         let mut in_flight = self.in_flight.lock();
         if in_flight.by_domain.get(&domain).copied().unwrap_or(0) >= in_flight.free {

@@ -1,4 +1,5 @@
-//! The cluster's DNS server on this node. It answers for the cluster from the dataplane's objects, and forwards the rest.
+//! The cluster's DNS server on this node. It answers for the cluster from the dataplane's objects,
+//! and forwards the rest.
 
 mod cache;
 mod forwarder;

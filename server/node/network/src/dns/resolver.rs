@@ -49,7 +49,8 @@ impl Resolver {
         let Some(mut response) = self.answer_from_zone(&query) else {
             return self.forwarder.answer(&query).await;
         };
-        // Pods' resolvers expect the server to follow aliases. An alias is an answer even when its target has none.
+        // Pods' resolvers expect the server to follow aliases. An alias is an answer even when its
+        // target has none.
         for followed in 0..ALIASES_MAX {
             match response.answers.get(followed).map(|record| &record.data) {
                 Some(RData::CNAME(target)) if query.query_type != RecordType::CNAME => {

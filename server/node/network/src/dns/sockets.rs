@@ -1,8 +1,10 @@
-//! The DNS server's UDP sockets, which outlive a restart of the agent. Queries wait in them for the next agent.
+//! The DNS server's UDP sockets, which outlive a restart of the agent. Queries wait in them for the
+//! next agent.
 //!
-//! An agent that stops leaves each socket to a holder: a `sleep` that has it as standard input. The next agent copies it from there.
-//! systemd's descriptor store has no time limit, so after a downgrade it would keep the port from the older agent for ever.
-//! Where the hand-over fails, `dns_refusals.nft` makes resolvers ask again.
+//! An agent that stops leaves each socket to a holder: a `sleep` that has it as standard input. The
+//! next agent copies it from there. systemd's descriptor store has no time limit, so after a
+//! downgrade it would keep the port from the older agent for ever. Where the hand-over fails,
+//! `dns_refusals.nft` makes resolvers ask again.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -104,7 +106,8 @@ impl Holder {
         input.is_ok_and(|input| input.file_type().is_socket() && input.ino() == self.inode)
     }
 
-    /// Copies the socket, which needs Linux 5.6. The holder ends in any case, so that the port is free.
+    /// Copies the socket, which needs Linux 5.6. The holder ends in any case, so that the port is
+    /// free.
     fn take(&self) -> Result<UdpSocket> {
         let pid = Pid::from_raw(self.pid).context("invalid process id")?;
         let socket = pidfd_open(pid, PidfdFlags::empty())

@@ -1,4 +1,5 @@
-//! The servers for names outside the cluster: the machine's, and those of the ConfigMap `kube-system/kube-dns`.
+//! The servers for names outside the cluster: the machine's, and those of the ConfigMap
+//! `kube-system/kube-dns`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -25,8 +26,8 @@ const REREAD_PERIOD: Duration = Duration::from_secs(10);
 pub struct Upstreams(BTreeMap<Name, Vec<SocketAddr>>);
 
 impl Upstreams {
-    /// The servers of the longest domain that has a name, and the domain whose names fail together with it: that stub domain,
-    /// or else its last two labels.
+    /// The servers of the longest domain that has a name, and the domain whose names fail together
+    /// with it: that stub domain, or else its last two labels.
     pub fn of(&self, name: &Name) -> (Name, Vec<SocketAddr>) {
         let domains = self.0.iter().filter(|(domain, _)| domain.zone_of(name));
         match domains.max_by_key(|(domain, _)| domain.num_labels()) {

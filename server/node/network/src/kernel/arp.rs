@@ -1,5 +1,5 @@
-//! ARP (RFC 826) on a packet socket. The addresses are not added to the link: the machine's own ports are not open on them, and
-//! the answers end with the agent.
+//! ARP (RFC 826) on a packet socket. The addresses are not added to the link: the machine's own
+//! ports are not open on them, and the answers end with the agent.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -56,7 +56,8 @@ impl ArpSocket {
         }
     }
 
-    /// Waits until another machine asks or answers from an address. Returns that machine's MAC address.
+    /// Waits until another machine asks or answers from an address. Returns that machine's MAC
+    /// address.
     pub async fn user_of(&self, address: Ipv4Addr) -> io::Result<Mac> {
         loop {
             let (mac, ip) = self.receive().await?.1.sender;

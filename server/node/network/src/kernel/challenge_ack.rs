@@ -1,7 +1,8 @@
 //! Makes an idle TCP client send a segment, so that it learns that its connection is gone.
 //!
-//! A reset needs the connection's sequence number, which the connection tracker does not tell. But a client answers any SYN with
-//! a challenge ACK (RFC 5961, section 4.2). The rules lead that to a living endpoint, whose kernel sends the reset.
+//! A reset needs the connection's sequence number, which the connection tracker does not tell. But
+//! a client answers any SYN with a challenge ACK (RFC 5961, section 4.2). The rules lead that to a
+//! living endpoint, whose kernel sends the reset.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -19,7 +20,8 @@ const HEADER_BYTES: u8 = 20;
 /// Linux's default.
 const HOP_LIMIT: u8 = 64;
 
-/// Sends the client a SYN from its frontend. The connection tracker must have forgotten the connection.
+/// Sends the client a SYN from its frontend. The connection tracker must have forgotten the
+/// connection.
 pub fn provoke(connection: Connection) -> io::Result<()> {
     let family =
         if connection.client.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };

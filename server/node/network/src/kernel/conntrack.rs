@@ -1,5 +1,5 @@
-//! Deletes stale UDP flows and TCP connections from the connection tracker. A client that keeps its port would go on sending to an
-//! endpoint that is gone.
+//! Deletes stale UDP flows and TCP connections from the connection tracker. A client that keeps its
+//! port would go on sending to an endpoint that is gone.
 //!
 //! The numbers are those of `linux/netfilter/nfnetlink_conntrack.h`.
 
@@ -43,8 +43,9 @@ const ORIGINAL_SOURCE: End = End { tuple: 1, v4: 1, v6: 3, port: 2 };
 const ORIGINAL_DESTINATION: End = End { tuple: 1, v4: 2, v6: 4, port: 3 };
 const REPLY_SOURCE: End = End { tuple: 2, v4: 1, v6: 3, port: 2 };
 
-/// Deletes the flows to these frontends that lead elsewhere than to a serving endpoint. Of equal frontends the last one counts.
-/// When they `are_all`, the flows that earlier rules have translated for other frontends go too.
+/// Deletes the flows to these frontends that lead elsewhere than to a serving endpoint. Of equal
+/// frontends the last one counts. When they `are_all`, the flows that earlier rules have translated
+/// for other frontends go too.
 pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> {
     let serving: HashMap<_, _> =
         frontends.iter().map(|frontend| (frontend.address, &frontend.serving)).collect();
@@ -63,7 +64,8 @@ pub fn delete_stale(frontends: &[UdpFrontend], are_all: bool) -> io::Result<()> 
     delete(&[], is_stale)
 }
 
-/// Deletes the connections of these translations that have got no answer. UDP flows need none, and stay.
+/// Deletes the connections of these translations that have got no answer. UDP flows need none, and
+/// stay.
 pub fn delete_unanswered(retired: &BTreeSet<Translation>) -> io::Result<()> {
     let own = own_addresses()?;
     // From Linux 5.15 on, the kernel lists only the unanswered ones.
@@ -115,7 +117,8 @@ fn delete(filter: &[u8], mut is_stale: impl FnMut(&[u8]) -> Option<bool>) -> io:
                 (NLMSG_ERROR, Some(code)) => {
                     return Err(io::Error::from_raw_os_error(-i32::from_ne_bytes(*code)));
                 }
-                // A flow as it was listed names itself. The only refusal is that it has ended meanwhile.
+                // A flow as it was listed names itself. The only refusal is that it has ended
+                // meanwhile.
                 _ if is_stale(body) == Some(true) => {
                     drop(writer.send(&request(DELETE, 0, body), 0)?)
                 }

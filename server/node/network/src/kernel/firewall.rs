@@ -1,7 +1,8 @@
 //! The exceptions that let pods' packets pass the firewalls of Docker, ufw and firewalld.
 //!
-//! A packet that one table accepts can still be dropped by another, so the exceptions are in those programs' tables. With Docker
-//! and ufw they follow the administrator's rules. NetworkPolicies still apply, in the agent's table.
+//! A packet that one table accepts can still be dropped by another, so the exceptions are in those
+//! programs' tables. With Docker and ufw they follow the administrator's rules. NetworkPolicies
+//! still apply, in the agent's table.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -20,7 +21,8 @@ const COMMENT: &str = "trireme";
 /// Seconds that iptables waits for its lock, which Docker holds for moments.
 const LOCK_WAIT_S: &str = "5";
 const FIREWALL_CMD: &str = "/usr/bin/firewall-cmd";
-/// For one call of it, which waits while firewalld reloads. The node's rules are not updated meanwhile.
+/// For one call of it, which waits while firewalld reloads. The node's rules are not updated
+/// meanwhile.
 const FIREWALL_CMD_LIMIT: Duration = Duration::from_secs(20);
 
 /// Whether the machine has a table of the old iptables, whose changes the kernel does not announce.
@@ -46,12 +48,14 @@ pub async fn set_rules(family: Family, tunnel: &str, wanted: bool) -> Result<()>
         set_rule(program, "FORWARD", &format!("-i {link}"), wanted).await?;
         set_rule(program, "FORWARD", &format!("-o {link}"), wanted).await?;
     }
-    // Connections to a Service. A node port or load balancer may lead them to another node without the tunnel.
+    // Connections to a Service. A node port or load balancer may lead them to another node without
+    // the tunnel.
     let translated =
         format!("-m connmark --mark {:#x}/0xfe000000", server_rule_planner::CLUSTER_SCOPE);
     set_rule(program, "FORWARD", &translated, wanted).await?;
     if has_ufw {
-        // Services that end on this machine, such as DNS and the API. Its other ports stay closed to pods.
+        // Services that end on this machine, such as DNS and the API. Its other ports stay closed
+        // to pods.
         set_rule(program, "INPUT", &format!("-i {POD_LINK_PREFIX}+ {translated}"), wanted).await?;
     }
     Ok(())
@@ -81,8 +85,8 @@ async fn end_of_ufw_rules(program: &str, chain: &str) -> io::Result<Option<usize
         .position(|rule| rule.contains("-j ufw") && rule.contains("-after-logging-")))
 }
 
-/// Puts the pods' links and the tunnel into the zone `trusted` of a running firewalld, or takes them out. A link that the
-/// administrator has put into a zone stays there.
+/// Puts the pods' links and the tunnel into the zone `trusted` of a running firewalld, or takes
+/// them out. A link that the administrator has put into a zone stays there.
 pub async fn set_firewalld_zone(tunnel: &str, wanted: bool) -> Result<()> {
     if !Path::new(FIREWALL_CMD).exists() {
         return Ok(());
@@ -126,7 +130,8 @@ async fn iptables(program: &str, arguments: &str) -> io::Result<Output> {
         .await
 }
 
-/// Writes only what iptables can read back: it refuses a table with any other rule, and Docker would fail.
+/// Writes only what iptables can read back: it refuses a table with any other rule, and Docker
+/// would fail.
 async fn set_by_nft(family: Family, tunnel: &str, wanted: bool) -> Result<()> {
     let ip = if family == Family::V4 { "ip" } else { "ip6" };
     let Ok(chain) = nft::list_chain(ip, "filter", "FORWARD").await else { return Ok(()) };

@@ -179,7 +179,8 @@ impl Netlink {
         Ok(())
     }
 
-    /// Gives a link these addresses, and no other that a packet to another machine could get as its source.
+    /// Gives a link these addresses, and no other that a packet to another machine could get as its
+    /// source.
     pub async fn set_addresses(&self, link: u32, wanted: &[IpAddr]) -> Result<()> {
         let found: Vec<_> =
             self.0.address().get().set_link_index_filter(link).execute().try_collect().await?;

@@ -1,5 +1,6 @@
-//! The kernel's announcements of nftables transactions. They tell when another program has changed the agent's tables, at no
-//! cost while none does: listing the tables to compare them takes seconds in a large cluster.
+//! The kernel's announcements of nftables transactions. They tell when another program has changed
+//! the agent's tables, at no cost while none does: listing the tables to compare them takes seconds
+//! in a large cluster.
 //!
 //! The numbers are those of `linux/netfilter/nf_tables.h`.
 
@@ -30,7 +31,8 @@ pub struct Changes {
     pub is_incomplete: bool,
 }
 
-/// A number that each transaction in this network namespace raises by one. `None` when the kernel does not tell.
+/// A number that each transaction in this network namespace raises by one. `None` when the kernel
+/// does not tell.
 pub fn generation() -> Option<u32> {
     const LENGTH: usize = NETLINK_HEADER + SUBSYSTEM_HEADER;
     let mut request = [0; LENGTH];
@@ -57,7 +59,8 @@ impl Monitor {
         Ok(Self(socket))
     }
 
-    /// The transactions since the last call. One that is still being announced may count again in the next.
+    /// The transactions since the last call. One that is still being announced may count again in
+    /// the next.
     pub fn changes(&self) -> Changes {
         let (mut changes, mut is_own) = (Changes::default(), false);
         loop {

@@ -1,4 +1,5 @@
-//! The kernel's announcements of links, addresses, routes and neighbours. Without any, there is nothing to compare or to repair.
+//! The kernel's announcements of links, addresses, routes and neighbours. Without any, there is
+//! nothing to compare or to repair.
 //!
 //! The numbers are those of `linux/rtnetlink.h`.
 

@@ -6,11 +6,14 @@ use std::fs;
 use anyhow::{Context, Result};
 use api_kinds::networking::cidr::Family;
 
-/// Settings of connection tracking. A node works without them, so one that cannot be written is no error.
+/// Settings of connection tracking. A node works without them, so one that cannot be written is no
+/// error.
 const CONNTRACK: [(&str, &str); 2] = [
-    // A segment out of the window would pass untranslated, and the client would reset the connection.
+    // A segment out of the window would pass untranslated, and the client would reset the
+    // connection.
     ("netfilter/nf_conntrack_tcp_be_liberal", "1"),
-    // An hour, as kube-proxy sets it. After the kernel's minute, the answer to a client that has closed its half is lost.
+    // An hour, as kube-proxy sets it. After the kernel's minute, the answer to a client that has
+    // closed its half is lost.
     ("netfilter/nf_conntrack_tcp_timeout_close_wait", "3600"),
 ];
 /// kube-proxy's size of the connection table: so many entries for each CPU, within bounds.
@@ -18,8 +21,8 @@ const CONNECTIONS_PER_CPU: usize = 32_768;
 const CONNECTIONS_MIN: usize = 131_072;
 const CONNECTIONS_MAX: usize = 1_048_576;
 
-/// Sizes connection tracking as kube-proxy does, but keeps a larger table and a timeout that somebody has chosen. The sizes are
-/// read-only outside the machine's first network namespace.
+/// Sizes connection tracking as kube-proxy does, but keeps a larger table and a timeout that
+/// somebody has chosen. The sizes are read-only outside the machine's first network namespace.
 pub fn size_conntrack() -> Result<()> {
     let established = "netfilter/nf_conntrack_tcp_timeout_established";
     // The kernel's five days become one.
@@ -47,7 +50,8 @@ pub fn size_conntrack() -> Result<()> {
 pub fn enable_forwarding(families: &BTreeSet<Family>, uplink: &str) -> Result<()> {
     write("ipv4/ip_forward", "1")?;
     if families.contains(&Family::V6) {
-        // A router ignores advertisements unless it is told otherwise, and the machine would lose its default route.
+        // A router ignores advertisements unless it is told otherwise, and the machine would lose
+        // its default route.
         let advertisements = format!("ipv6/conf/{uplink}/accept_ra");
         if is(&advertisements, "1") {
             write(&advertisements, "2")?;

@@ -1,5 +1,5 @@
-//! Announces the addresses of load balancers by ARP, for which no better node answers. Any node can forward for any address, so
-//! it does no harm when two announce one for a moment.
+//! Announces the addresses of load balancers by ARP, for which no better node answers. Any node can
+//! forward for any address, so it does no harm when two announce one for a moment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -16,8 +16,8 @@ use crate::state::State;
 
 /// Between two elections. With the probe's limit, an address moves within two seconds.
 const ELECTION_PERIOD: Duration = Duration::from_millis(500);
-/// A new holder announces in each of so many rounds, for a frame can be lost. Later it does so in every such round, for another
-/// node may have had the address during a partition.
+/// A new holder announces in each of so many rounds, for a frame can be lost. Later it does so in
+/// every such round, for another node may have had the address during a partition.
 const ANNOUNCEMENT_ROUNDS: u64 = 10;
 const ERROR_PAUSE: Duration = Duration::from_secs(5);
 
@@ -69,7 +69,8 @@ async fn answer(socket: &ArpSocket, held: &BTreeMap<Ipv4Addr, u64>) -> Result<()
     }
 }
 
-/// The addresses whose better nodes are all silent. The nearest in rank is asked first, so a node gets one probe for an address.
+/// The addresses whose better nodes are all silent. The nearest in rank is asked first, so a node
+/// gets one probe for an address.
 async fn elect(state: &State) -> BTreeSet<Ipv4Addr> {
     sleep(ELECTION_PERIOD).await;
     let (mut open, agent) = (rivals(state), |node| SocketAddr::new(node, health::NODE_PORT));

@@ -1,4 +1,5 @@
-//! Health checks for load balancers, as kube-proxy answers them: one for the node, one for each `healthCheckNodePort`.
+//! Health checks for load balancers, as kube-proxy answers them: one for the node, one for each
+//! `healthCheckNodePort`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,6 @@
-//! The `kubernetes` Service. Its endpoints are the members, dead ones too, so each node tries them itself. When it reaches
-//! none, as with masters on its loopback or known by name, the agent relays connections to its own `--api` addresses.
+//! The `kubernetes` Service. Its endpoints are the members, dead ones too, so each node tries them
+//! itself. When it reaches none, as with masters on its loopback or known by name, the agent relays
+//! connections to its own `--api` addresses.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +15,8 @@ use super::probe;
 use crate::kernel::{challenge_ack, conntrack};
 use crate::state::State;
 
-/// Between two probes in a small cluster. With two probes of 1.5 s, watches leave a dead master within 4 s.
+/// Between two probes in a small cluster. With two probes of 1.5 s, watches leave a dead master
+/// within 4 s.
 const PROBE_PERIOD_MIN: Duration = Duration::from_secs(1);
 /// The same in a large cluster: a master of 1,000 nodes sees 200 probes a second.
 const PROBE_PERIOD_MAX: Duration = Duration::from_secs(5);
@@ -56,7 +58,8 @@ pub async fn watch_reachability(state: Arc<State>, client: Client) {
     }
 }
 
-/// A client that only watches would need up to 45 s to notice that its master is dead, and miss all changes meanwhile.
+/// A client that only watches would need up to 45 s to notice that its master is dead, and miss all
+/// changes meanwhile.
 fn reset_connections(masters: &BTreeSet<SocketAddr>) -> io::Result<()> {
     let connections = conntrack::delete_connections_to(masters)?;
     tracing::info!(

@@ -8,7 +8,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::net::{TcpStream, ToSocketAddrs};
 
-/// Long enough for a lost SYN to be sent again, which takes a second. A kernel answers however busy its programs are.
+/// Long enough for a lost SYN to be sent again, which takes a second. A kernel answers however busy
+/// its programs are.
 const CONNECT_LIMIT: Duration = Duration::from_millis(1500);
 
 pub async fn connect(address: impl ToSocketAddrs) -> Option<TcpStream> {

@@ -1,4 +1,5 @@
-//! Node admission: the node checks a pod itself, since `spec.nodeName` can be set without the scheduler.
+//! Node admission: the node checks a pod itself, since `spec.nodeName` can be set without the
+//! scheduler.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -96,10 +97,12 @@ impl Allocations {
         sum
     }
 
-    /// Records the requests of a resized pod. If they do not fit, they keep their turn until they do, or are withdrawn.
+    /// Records the requests of a resized pod. If they do not fit, they keep their turn until they
+    /// do, or are withdrawn.
     ///
     /// # Errors
-    /// When they do not fit beside those of the other pods, or the room is owed to another pod's resize.
+    /// When they do not fit beside those of the other pods, or the room is owed to another pod's
+    /// resize.
     pub fn resize(&mut self, pod: &Pod, node: &Node, now_us: i64) -> Result<(), Shortage> {
         let (uid, wanted) = (pod.metadata().uid(), Allocation::of(pod));
         let own = self.0.get(uid);
@@ -176,7 +179,8 @@ impl Allocations {
         requests.clone().into_iter().filter_map(shortage).collect()
     }
 
-    /// As [`Allocations::admit`], but a critical pod takes the room of others. Returns those of `pods` that must end for it.
+    /// As [`Allocations::admit`], but a critical pod takes the room of others. Returns those of
+    /// `pods` that must end for it.
     ///
     /// # Errors
     /// Why the pod is rejected.
@@ -210,7 +214,8 @@ impl Allocations {
         Ok(victims)
     }
 
-    /// Takes a new pod. `unsafe_sysctls` are names, or prefixes with `*`, that the node allows beside the safe ones.
+    /// Takes a new pod. `unsafe_sysctls` are names, or prefixes with `*`, that the node allows
+    /// beside the safe ones.
     ///
     /// # Errors
     /// Why the pod is rejected.

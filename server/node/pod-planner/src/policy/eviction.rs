@@ -12,7 +12,8 @@ use crate::spec::containers;
 use crate::spec::limits::{amounts, is_critical, pod_limits, pod_requests};
 use crate::sync::Kill;
 
-/// The pod to evict, of pods with their usage: first those above their request, then by priority, then by the excess.
+/// The pod to evict, of pods with their usage: first those above their request, then by priority,
+/// then by the excess.
 pub fn victim(signal: Signal, pods: &[(Pod, i64)]) -> Option<(&Pod, Kill)> {
     let resource = signal.resource();
     let (pod, _) =

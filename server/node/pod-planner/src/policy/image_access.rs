@@ -1,16 +1,18 @@
 //! Which pods may use an image that is on the node: those with a login that has pulled it.
 //!
-//! A pod without such a login pulls the image itself, so the registry decides. An image that the agent has not pulled has no
-//! record, and is open to all pods.
+//! A pod without such a login pulls the image itself, so the registry decides. An image that the
+//! agent has not pulled has no record, and is open to all pods.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Logins remembered for one repository: the kubelet's limit. The pod of a forgotten one pulls again.
+/// Logins remembered for one repository: the kubelet's limit. The pod of a forgotten one pulls
+/// again.
 const PROOFS_MAX: usize = 100;
 
-/// What identifies a pod's login without revealing it. Either part is enough: a Secret may be rotated, or copied.
+/// What identifies a pod's login without revealing it. Either part is enough: a Secret may be
+/// rotated, or copied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proof {
     /// The UID of its Secret or ServiceAccount.

@@ -16,7 +16,8 @@ fn remaining(lacking: &Amounts, gone: &[&Pod]) -> Amounts {
     lacking
 }
 
-/// Few of the candidates that free what is lacking: each time the one that comes nearest to it, and of equals the smallest.
+/// Few of the candidates that free what is lacking: each time the one that comes nearest to it, and
+/// of equals the smallest.
 fn fewest(mut candidates: Vec<&Pod>, mut lacking: Amounts) -> Vec<&Pod> {
     let mut chosen = Vec::new();
     while !lacking.is_empty() {
@@ -39,7 +40,8 @@ fn fewest(mut candidates: Vec<&Pod>, mut lacking: Amounts) -> Vec<&Pod> {
     chosen
 }
 
-/// The pods to end: as few Guaranteed ones as possible, then as few Burstable ones. The error is what all would not free.
+/// The pods to end: as few Guaranteed ones as possible, then as few Burstable ones. The error is
+/// what all would not free.
 pub(super) fn victims<'a>(
     critical: &Pod,
     mut others: Vec<&'a Pod>,

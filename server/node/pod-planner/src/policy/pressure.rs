@@ -1,4 +1,5 @@
-//! Node pressure: signals, hard and soft thresholds, and when a threshold has been crossed for long enough to evict a pod.
+//! Node pressure: signals, hard and soft thresholds, and when a threshold has been crossed for long
+//! enough to evict a pod.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -221,7 +222,8 @@ impl Monitor {
         Ok(Self { rules, transition: settings.transition, last_crossed: BTreeMap::new() })
     }
 
-    /// Takes the capacity and the available amount of each signal at a time, and returns the shortage to relieve first.
+    /// Takes the capacity and the available amount of each signal at a time, and returns the
+    /// shortage to relieve first.
     pub fn observe(
         &mut self,
         now: Duration,
@@ -295,7 +297,8 @@ mod tests {
             transition: Duration::from_secs(30),
         })
         .unwrap();
-        // The second, what is available, the condition, and the target and the pod's grace of an eviction.
+        // The second, what is available, the condition, and the target and the pod's grace of an
+        // eviction.
         for (second, available, pressure, eviction) in [
             (0, 50, false, None),
             (10, 49, true, None),

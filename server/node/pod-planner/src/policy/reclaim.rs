@@ -1,6 +1,8 @@
-//! The order in which a node reclaims disk space: first what it can fetch again, last the only copy of a volume.
+//! The order in which a node reclaims disk space: first what it can fetch again, last the only copy
+//! of a volume.
 //!
-//! A [`Goal`] says how much a disk lacks and why. Its cause decides which candidates may go, but never their order.
+//! A [`Goal`] says how much a disk lacks and why. Its cause decides which candidates may go, but
+//! never their order.
 
 use std::cmp::Reverse;
 use std::fmt;
@@ -37,7 +39,8 @@ pub struct Candidate {
     pub id: String,
     /// Its name in the log.
     pub name: String,
-    /// Since its last use or its deletion. For an image that was never seen in use, since it was found.
+    /// Since its last use or its deletion. For an image that was never seen in use, since it was
+    /// found.
     pub idle: Duration,
 }
 
@@ -62,7 +65,8 @@ pub enum Cause {
         /// Whether the user has raised the images' threshold, and the disk is below that.
         spares_images: bool,
     },
-    /// The volumes have a disk of their own, and it is below the hard eviction threshold. No eviction would free it.
+    /// The volumes have a disk of their own, and it is below the hard eviction threshold. No
+    /// eviction would free it.
     VolumeDisk,
     /// The master on this machine is about to refuse writes.
     MasterReserve {
@@ -124,7 +128,8 @@ impl Goal {
         }
     }
 
-    /// The goal of a master's disk: one and a half reserves. Its backups leave that much free, and it resumes writes with less.
+    /// The goal of a master's disk: one and a half reserves. Its backups leave that much free, and
+    /// it resumes writes with less.
     pub fn of_master(reserve_bytes: i64) -> Self {
         let target = reserve_bytes.saturating_add(reserve_bytes / 2);
         Self { cause: Cause::MasterReserve { bytes: reserve_bytes }, target }
@@ -141,7 +146,8 @@ impl Goal {
         allowed.min_by_key(|candidate| (candidate.class, Reverse(candidate.idle)))
     }
 
-    /// Whether to erase deleted volumes of this total size. They stay if the eviction, or the master's refusal, would follow anyway.
+    /// Whether to erase deleted volumes of this total size. They stay if the eviction, or the
+    /// master's refusal, would follow anyway.
     pub fn is_worth_erasing(self, available: i64, volume_bytes: i64) -> bool {
         let needed = match self.cause {
             Cause::MasterReserve { bytes } => bytes,

@@ -1,6 +1,8 @@
-//! Dynamic resource allocation: the ResourceClaims that drivers have prepared on the node, and which pods use them.
+//! Dynamic resource allocation: the ResourceClaims that drivers have prepared on the node, and
+//! which pods use them.
 //!
-//! A claim is recorded before its driver is asked to prepare it, and forgotten after the driver has unprepared it.
+//! A claim is recorded before its driver is asked to prepare it, and forgotten after the driver has
+//! unprepared it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -247,7 +249,8 @@ impl Claims {
             .for_each(|claim| claim.stage = Stage::Prepared);
     }
 
-    /// Takes a pod from the claims that it shares, and returns those that it has alone: drivers must unprepare these.
+    /// Takes a pod from the claims that it shares, and returns those that it has alone: drivers
+    /// must unprepare these.
     pub fn leave(&mut self, uid: &str) -> Vec<Claim> {
         for claim in self.all.iter_mut().filter(|claim| claim.pods.contains_key(uid)) {
             if claim.pods.len() > 1 {

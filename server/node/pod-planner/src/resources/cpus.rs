@@ -1,4 +1,5 @@
-//! The static CPU policy: containers of Guaranteed pods that request whole CPUs get them for themselves.
+//! The static CPU policy: containers of Guaranteed pods that request whole CPUs get them for
+//! themselves.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +86,8 @@ pub struct Checkpoint {
 }
 
 impl CpuPool {
-    /// A pool that keeps the `named` CPUs for the system; without any, as many as `reserved_milli` needs.
+    /// A pool that keeps the `named` CPUs for the system; without any, as many as `reserved_milli`
+    /// needs.
     ///
     /// # Errors
     /// When nothing is reserved, or more than the machine has.
@@ -235,7 +237,8 @@ impl CpuPool {
         }
     }
 
-    /// Packs a request: whole nodes, sockets and cores first, then single CPUs, each from where the fewest are free.
+    /// Packs a request: whole nodes, sockets and cores first, then single CPUs, each from where the
+    /// fewest are free.
     fn take(&self, available: &CpuSet, count: usize) -> Result<CpuSet, String> {
         if count > available.len() {
             let available = available.len();
@@ -295,7 +298,8 @@ impl CpuPool {
         }
     }
 
-    /// Takes a checkpoint over. A container whose CPUs have gone, or are reserved now, joins the shared ones.
+    /// Takes a checkpoint over. A container whose CPUs have gone, or are reserved now, joins the
+    /// shared ones.
     pub fn restore(&mut self, checkpoint: Checkpoint) {
         let allocatable = self.allocatable();
         for (uid, of_pod) in checkpoint.entries {

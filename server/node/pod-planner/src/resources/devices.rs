@@ -11,7 +11,8 @@ use super::sharing;
 use crate::spec::containers::Container;
 use crate::spec::limits::amounts;
 
-/// The devices of a plugin that has gone stay in the capacity for this time, as with the kubelet: it may only restart.
+/// The devices of a plugin that has gone stay in the capacity for this time, as with the kubelet:
+/// it may only restart.
 const GRACE_US: i64 = 300_000_000;
 /// Stands for the NUMA node of a device that names none.
 pub const NO_NODE: i64 = -1;
@@ -28,7 +29,8 @@ pub struct Device {
 /// Whether the plugin of a resource is there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// An earlier agent knew it, and it has not registered again. With the time at which it is given up.
+    /// An earlier agent knew it, and it has not registered again. With the time at which it is
+    /// given up.
     Expected(i64),
     /// It has listed its devices.
     Connected,
@@ -187,7 +189,8 @@ impl DevicePool {
         self.grants.retain(|grant| grant.uid != uid);
     }
 
-    /// The numbers of devices that a container is still to get, by resource. What a DRA claim provides is left out.
+    /// The numbers of devices that a container is still to get, by resource. What a DRA claim
+    /// provides is left out.
     pub fn missing(&self, pod: &Pod, container: Container<'_>) -> BTreeMap<String, usize> {
         let mappings = pod.status().extended_resource_claim_status().request_mappings();
         let is_missing = |name: &str| {
@@ -237,8 +240,8 @@ impl DevicePool {
         }
     }
 
-    /// The devices that a container can get of a resource that it misses: those of its init containers, then those on the
-    /// nodes of `affinity`, then others.
+    /// The devices that a container can get of a resource that it misses: those of its init
+    /// containers, then those on the nodes of `affinity`, then others.
     ///
     /// # Errors
     /// When too few are healthy and free.

@@ -53,7 +53,8 @@ impl Ledger {
         names.any(|name| matches!(self.devices.resources[&name].presence, Presence::Expected(_)))
     }
 
-    /// The Node without the resources that a pod gets from plugins or by a claim. The ledger decides on those, by their ids.
+    /// The Node without the resources that a pod gets from plugins or by a claim. The ledger
+    /// decides on those, by their ids.
     pub fn without_devices(&self, pod: &Pod, mut node: Node) -> Node {
         let mappings = pod.status().extended_resource_claim_status().request_mappings();
         for name in self
@@ -116,7 +117,8 @@ impl Ledger {
         })
     }
 
-    /// The CPUs on which a container runs, in the kernel's form, and whether they are its own. `None` without the static policy.
+    /// The CPUs on which a container runs, in the kernel's form, and whether they are its own.
+    /// `None` without the static policy.
     pub fn cpuset(&self, uid: &str, container: &str) -> Option<(String, bool)> {
         let pool = self.cpus.as_ref()?;
         let own = pool.exclusive(uid, container);

@@ -1,4 +1,5 @@
-//! What containers get for themselves: devices of plugins, claims of DRA drivers and exclusive CPUs, aligned on NUMA nodes.
+//! What containers get for themselves: devices of plugins, claims of DRA drivers and exclusive
+//! CPUs, aligned on NUMA nodes.
 
 pub mod claims;
 pub mod cpus;

@@ -1,4 +1,5 @@
-//! The topology manager: chooses the NUMA nodes from which a container gets both its CPUs and its devices.
+//! The topology manager: chooses the NUMA nodes from which a container gets both its CPUs and its
+//! devices.
 
 use std::collections::BTreeSet;
 use std::str::FromStr;

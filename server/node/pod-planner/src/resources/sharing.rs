@@ -1,4 +1,5 @@
-//! Reuse within a pod: an init container hands its devices and CPUs on to the containers that start after it.
+//! Reuse within a pod: an init container hands its devices and CPUs on to the containers that start
+//! after it.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +7,8 @@ use api_types::core::Pod;
 
 use crate::spec::containers::{self, Container, Role};
 
-/// What the init containers before a container have, and no container that runs beside it has taken over.
+/// What the init containers before a container have, and no container that runs beside it has taken
+/// over.
 pub(super) fn reusable<T: Ord>(
     pod: &Pod,
     name: &str,

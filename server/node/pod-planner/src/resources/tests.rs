@@ -13,7 +13,8 @@ use crate::sync::Kill;
 
 const GPU: &str = "example.com/gpu";
 
-/// A Guaranteed pod. `i2g1` is an init container with 2 CPUs and a GPU; `s` is a sidecar, `a` an app, and 0 CPUs are 100m.
+/// A Guaranteed pod. `i2g1` is an init container with 2 CPUs and a GPU; `s` is a sidecar, `a` an
+/// app, and 0 CPUs are 100m.
 fn pod(uid: &str, shape: &str) -> Pod {
     let (mut init, mut apps) = (Vec::new(), Vec::new());
     for (index, word) in shape.split(' ').enumerate() {
@@ -30,7 +31,8 @@ fn pod(uid: &str, shape: &str) -> Pod {
     )
 }
 
-/// Two nodes with two cores of two threads: CPUs 0, 1, 4, 5 and 2, 3, 6, 7. CPU 0 is reserved. GPUs a, b and c, d.
+/// Two nodes with two cores of two threads: CPUs 0, 1, 4, 5 and 2, 3, 6, 7. CPU 0 is reserved. GPUs
+/// a, b and c, d.
 fn machine(policy: Policy, whole_pod: bool, options: Options) -> Ledger {
     let places = (0..8)
         .map(|cpu| (cpu, Place { node: cpu % 4 / 2, socket: cpu % 4 / 2, core: cpu % 4 }))

@@ -1,4 +1,5 @@
-//! The cgroup drivers: what each calls a cgroup, and a cgroup's limits as the properties of a slice of systemd.
+//! The cgroup drivers: what each calls a cgroup, and a cgroup's limits as the properties of a slice
+//! of systemd.
 
 use std::str::FromStr;
 
@@ -25,7 +26,8 @@ impl CgroupDriver {
         }
     }
 
-    /// Limits as it can keep them. With systemd the runtime rounds a container's quota up, and the pod's must not be less.
+    /// Limits as it can keep them. With systemd the runtime rounds a container's quota up, and the
+    /// pod's must not be less.
     pub fn rounded(self, limits: &Limits) -> Limits {
         let step_us = if self == Self::Systemd { PERCENT_US } else { 1 };
         let cpu_quota_us = limits
@@ -34,7 +36,8 @@ impl CgroupDriver {
         Limits { cpu_quota_us, ..limits.clone() }
     }
 
-    /// The path of a cgroup with a name like `/kubepods/burstable`. The name of a slice repeats those of its parents.
+    /// The path of a cgroup with a name like `/kubepods/burstable`. The name of a slice repeats
+    /// those of its parents.
     pub fn path(self, name: &str) -> String {
         if self == Self::Cgroupfs {
             return name.to_owned();
@@ -57,7 +60,8 @@ impl FromStr for CgroupDriver {
     }
 }
 
-/// The arguments of `systemctl set-property`. Without them systemd would overwrite the cgroup's files at its next reload.
+/// The arguments of `systemctl set-property`. Without them systemd would overwrite the cgroup's
+/// files at its next reload.
 pub fn slice_properties(limits: &Limits, version: CgroupVersion) -> Vec<String> {
     let bound =
         |limit: Option<i64>| limit.map_or_else(|| "infinity".to_owned(), |limit| limit.to_string());

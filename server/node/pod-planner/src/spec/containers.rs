@@ -103,7 +103,8 @@ impl<'a> Container<'a> {
             .map_or(pod.spec().restart_policy(), RestartPolicy::parse)
     }
 
-    /// Whether it starts again after it ended. `unhealthy`: a failed probe or hook ended it, whatever its exit code.
+    /// Whether it starts again after it ended. `unhealthy`: a failed probe or hook ended it,
+    /// whatever its exit code.
     pub fn restarts(&self, pod: &Pod, exit_code: i32, unhealthy: bool) -> bool {
         match (self.role, self.restart_policy(pod)) {
             (Role::Ephemeral, _) => false,

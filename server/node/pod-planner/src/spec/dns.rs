@@ -53,8 +53,9 @@ impl Resolver {
         resolver
     }
 
-    /// The machine's resolver as a pod with a network of its own can use it: the pod's loopback has no server. When the
-    /// machine names no other, `behind_stub` counts, which is what its local server asks.
+    /// The machine's resolver as a pod with a network of its own can use it: the pod's loopback has
+    /// no server. When the machine names no other, `behind_stub` counts, which is what its local
+    /// server asks.
     #[must_use]
     pub fn without_loopback(self, behind_stub: impl FnOnce() -> Self) -> Self {
         let reachable = |mut resolver: Self| {

@@ -21,7 +21,8 @@ pub struct Downward<'a> {
 }
 
 impl Downward<'_> {
-    /// The value of a `fieldRef`, or else of a `resourceFieldRef`. `container` is the one that asks.
+    /// The value of a `fieldRef`, or else of a `resourceFieldRef`. `container` is the one that
+    /// asks.
     pub fn value(
         &self,
         field: &ObjectFieldSelector,

@@ -14,8 +14,8 @@ use super::projection::{Reference, SourceKind, Sources};
 /// Variables by name.
 pub type Environment = BTreeMap<String, String>;
 
-/// The most bytes of an environment, and of a command. `$(A)$(A)` doubles a value, and a short `envFrom` copies a large object.
-/// Linux passes 6 MiB to a process at most.
+/// The most bytes of an environment, and of a command. `$(A)$(A)` doubles a value, and a short
+/// `envFrom` copies a large object. Linux passes 6 MiB to a process at most.
 pub const EXPANDED_BYTES_MAX: usize = 8 << 20;
 
 /// What is left of [`EXPANDED_BYTES_MAX`].
@@ -90,11 +90,12 @@ fn key_reference(from: &EnvVarSource) -> Option<(Reference, &str, Option<bool>)>
     Some((Reference::new(SourceKind::Secret, secret.name()), secret.key(), secret.optional()))
 }
 
-/// The environment of a container. `services` are those that it gets variables for; `read_file` gives the file that a
-/// `fileKeyRef` names.
+/// The environment of a container. `services` are those that it gets variables for; `read_file`
+/// gives the file that a `fileKeyRef` names.
 ///
 /// # Errors
-/// Names an object or key that is missing and not optional; or the variables exceed [`EXPANDED_BYTES_MAX`].
+/// Names an object or key that is missing and not optional; or the variables exceed
+/// [`EXPANDED_BYTES_MAX`].
 pub fn build(
     container: &ContainerSpec,
     downward: &Downward<'_>,

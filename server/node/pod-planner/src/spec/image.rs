@@ -21,7 +21,8 @@ pub(super) fn canonical_host(host: &str) -> &str {
     host.strip_prefix("index.").filter(|rest| *rest == DEFAULT_HOST).unwrap_or(host)
 }
 
-/// The host at which a registry is reached. Only that of the default registry differs from its name.
+/// The host at which a registry is reached. Only that of the default registry differs from its
+/// name.
 pub fn endpoint_of(registry: &str) -> String {
     if registry == DEFAULT_HOST { format!("registry-1.{registry}") } else { registry.to_owned() }
 }

@@ -71,7 +71,8 @@ pub fn is_static(pod: &Pod) -> bool {
         && pod.metadata().resource_version().is_empty()
 }
 
-/// The `oom_score_adj` of a container: the less of the machine's memory it requests, the sooner the kernel kills it.
+/// The `oom_score_adj` of a container: the less of the machine's memory it requests, the sooner the
+/// kernel kills it.
 pub fn oom_score_adj(pod: &Pod, container: &ContainerSpec, machine_bytes: i64) -> i64 {
     let request = amounts(container.resources().requests()).get("memory").copied().unwrap_or(0);
     match qos_class(pod) {
@@ -131,7 +132,8 @@ impl Limits {
         }
     }
 
-    /// The limits of a container. Where it has none, those of `spec.resources` hold. Without a CPU request it weighs its limit.
+    /// The limits of a container. Where it has none, those of `spec.resources` hold. Without a CPU
+    /// request it weighs its limit.
     pub fn of_container(pod: &Pod, container: &ContainerSpec) -> Self {
         let mut limits = amounts(pod.spec().resources().limits());
         limits.extend(amounts(container.resources().limits()));
@@ -154,7 +156,8 @@ impl Limits {
         limits
     }
 
-    /// With a limit of 0 for each of these resources that it has none for: the pages are for the pods that request them.
+    /// With a limit of 0 for each of these resources that it has none for: the pages are for the
+    /// pods that request them.
     #[must_use]
     pub fn denying_huge_pages<'a>(mut self, resources: impl IntoIterator<Item = &'a str>) -> Self {
         for size in resources.into_iter().filter_map(page_size) {

@@ -1,4 +1,5 @@
-//! The manifest of a static pod. No master sees it before it runs, so the node defaults and validates it.
+//! The manifest of a static pod. No master sees it before it runs, so the node defaults and
+//! validates it.
 
 use api_kinds::pod::POD;
 use api_schema::{FieldValidation, Format, Schema, decode, fill_zero_values};

@@ -1,4 +1,5 @@
-//! What a pod's spec means on a node: environment, name resolution, cgroup limits, files of volumes, registry logins.
+//! What a pod's spec means on a node: environment, name resolution, cgroup limits, files of
+//! volumes, registry logins.
 
 pub mod cgroup_driver;
 pub mod containers;

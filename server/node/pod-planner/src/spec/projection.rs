@@ -1,4 +1,5 @@
-//! The files of ConfigMap, Secret, downward API and projected volumes. The first three are projections of one source.
+//! The files of ConfigMap, Secret, downward API and projected volumes. The first three are
+//! projections of one source.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ use base64::engine::general_purpose::STANDARD;
 use super::downward::Downward;
 use super::volumes::common_user;
 
-/// The most bytes of one volume. Each of its items can copy the same large value; no object has more than a sixty-fourth of this.
+/// The most bytes of one volume. Each of its items can copy the same large value; no object has
+/// more than a sixty-fourth of this.
 const VOLUME_BYTES_MAX: usize = 64 << 20;
 
 /// The kinds of objects that pods read.

@@ -1,4 +1,5 @@
-//! Keeps the data of Secrets out of a container's events and status, which more people read than may read the Secret.
+//! Keeps the data of Secrets out of a container's events and status, which more people read than
+//! may read the Secret.
 
 use api_types::View;
 use api_types::core::VolumeMount;
@@ -7,7 +8,8 @@ use super::containers::ContainerSpec;
 use super::env::{self, Environment};
 use super::projection::SourceKind;
 
-/// Refuses an environment that no process can have. Runtimes refuse it too, and some quote the value.
+/// Refuses an environment that no process can have. Runtimes refuse it too, and some quote the
+/// value.
 ///
 /// # Errors
 /// Names a variable with a NUL byte.
@@ -20,8 +22,9 @@ pub fn check_environment(env: &Environment) -> Result<(), String> {
     }
 }
 
-/// What the runtime says about a container that it could not create or start. It quotes the program and the paths of mounts,
-/// so it is left out when a variable from a Secret may stand in one of them.
+/// What the runtime says about a container that it could not create or start. It quotes the program
+/// and the paths of mounts, so it is left out when a variable from a Secret may stand in one of
+/// them.
 pub fn runtime_message(container: &ContainerSpec, message: String) -> String {
     let program = container.command().iter().chain(container.args()).next();
     let expands = program.is_some_and(|program| program.contains("$("))

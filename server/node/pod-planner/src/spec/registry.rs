@@ -1,4 +1,5 @@
-//! Logins for image registries: Docker's configurations, and which of their entries apply to an image.
+//! Logins for image registries: Docker's configurations, and which of their entries apply to an
+//! image.
 
 use api_json::Value;
 use api_types::View;
@@ -20,7 +21,8 @@ pub struct Login {
     pub identity_token: String,
     /// The only host that may get it. `None` leaves that to the runtime.
     pub host: Option<String>,
-    /// The UID of the Secret or ServiceAccount that it comes from. `None` for the node's logins, which all pods share.
+    /// The UID of the Secret or ServiceAccount that it comes from. `None` for the node's logins,
+    /// which all pods share.
     pub owner: Option<String>,
 }
 
@@ -97,7 +99,8 @@ fn normalized(pattern: &str) -> String {
     format!("{}/{path}", canonical_host(host))
 }
 
-/// Whether a pattern has a repository's port, each label of its host, and a prefix of its path. Labels may have `*`.
+/// Whether a pattern has a repository's port, each label of its host, and a prefix of its path.
+/// Labels may have `*`.
 pub fn matches(pattern: &str, repository: &str) -> bool {
     let [(wanted, wanted_port, prefix), (host, port, path)] = [pattern, repository].map(|name| {
         let (address, path) = name.split_once('/').unwrap_or((name, ""));

@@ -8,7 +8,8 @@ pub const IDS_PER_POD: u32 = 1 << 16;
 /// The user whose subordinate ids are for pods.
 const OWNER: &str = "kubelet";
 
-/// The ids for all pods, from the texts of `/etc/subuid` and `/etc/subgid`. Without an entry, all but the machine's own.
+/// The ids for all pods, from the texts of `/etc/subuid` and `/etc/subgid`. Without an entry, all
+/// but the machine's own.
 pub fn pool(subuid: &str, subgid: &str) -> Result<Range<u32>, String> {
     let [users, groups] = [subuid, subgid].map(|text| {
         text.lines()

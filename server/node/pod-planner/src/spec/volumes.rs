@@ -12,8 +12,8 @@ use api_types::{View, typed};
 
 use super::containers::{self, Container};
 
-/// The entries of `spec.volumes` that the node sets up: those that a container mounts or has as a device. Image volumes are
-/// not among them, since the runtime mounts those.
+/// The entries of `spec.volumes` that the node sets up: those that a container mounts or has as a
+/// device. Image volumes are not among them, since the runtime mounts those.
 pub fn needed(pod: &Pod) -> impl Iterator<Item = &Volume> {
     let is_used = move |name: &str| is_mounted(pod, name) || is_device(pod, name);
     pod.spec()
@@ -44,7 +44,8 @@ pub fn claim_name(pod: &Pod, volume: &Volume) -> Option<String> {
     }
 }
 
-/// Whether the status shows that a container was started. Such a pod keeps its volumes, whatever a new one would be refused for.
+/// Whether the status shows that a container was started. Such a pod keeps its volumes, whatever a
+/// new one would be refused for.
 pub fn has_run(pod: &Pod) -> bool {
     let has_id = |container: Container<'_>| {
         container.status(pod.status()).is_some_and(|it| !it.container_id().is_empty())
@@ -71,7 +72,8 @@ pub fn refusal(
     }
 }
 
-/// The mount options of a volume that the node mounts itself. The annotation, which is older than the field, goes first.
+/// The mount options of a volume that the node mounts itself. The annotation, which is older than
+/// the field, goes first.
 pub fn mount_options(persistent: &PersistentVolume) -> Vec<String> {
     match persistent.metadata().annotations().get("volume.beta.kubernetes.io/mount-options") {
         Some(options) => options.split(',').map(str::to_owned).collect(),
@@ -101,7 +103,8 @@ pub fn inline_source(volume: &Volume) -> PersistentVolumeSpec {
     typed!(PersistentVolumeSpec { host_path: volume.host_path(), nfs: volume.nfs(), csi })
 }
 
-/// The user that all containers of a pod are told to run as, if there is one. It owns the pod's tokens.
+/// The user that all containers of a pod are told to run as, if there is one. It owns the pod's
+/// tokens.
 pub fn common_user(pod: &Pod) -> Option<u32> {
     let shared = pod.spec().security_context().run_as_user();
     let mut users =
@@ -123,7 +126,8 @@ pub fn container_path(mount_path: &str) -> PathBuf {
     path
 }
 
-/// The mount that holds the mount point of another: its index in `all`, and the mount point's path in it.
+/// The mount that holds the mount point of another: its index in `all`, and the mount point's path
+/// in it.
 pub fn enclosing<'a>(all: &[&Path], inner: &'a Path) -> Option<(usize, &'a Path)> {
     let above = all.iter().enumerate().filter(|(_, outer)| **outer != inner);
     above

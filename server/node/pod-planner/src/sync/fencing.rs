@@ -19,8 +19,8 @@ pub fn is_promised(pod: &Pod) -> bool {
     pod.status().conditions().is_true(CONDITION)
 }
 
-/// Whether a pod may start containers: only once the API shows the node's answer. So the leader knows that a pod without
-/// one has never run.
+/// Whether a pod may start containers: only once the API shows the node's answer. So the leader
+/// knows that a pod without one has never run.
 pub(super) fn is_announced(pod: &Pod, fencing: Fencing) -> bool {
     let answer = ConditionStatus::from(fencing == Fencing::Promised);
     is_static(pod) || pod.status().conditions().status_of(CONDITION) == Some(answer)
@@ -31,7 +31,8 @@ pub(super) fn is_announced(pod: &Pod, fencing: Fencing) -> bool {
 pub struct PodLease {
     /// What the pod asks for.
     pub failover: Failover,
-    /// When the last renewal that counts was sent. The leader counts from a later time, when it sees that renewal.
+    /// When the last renewal that counts was sent. The leader counts from a later time, when it
+    /// sees that renewal.
     pub renewed_us: i64,
 }
 
@@ -46,8 +47,8 @@ impl PodLease {
         self.renewed_us.saturating_add(self.failover.kill_us())
     }
 
-    /// The lease after a renewal that was sent at one time and acknowledged by another. An expired one stays so: the leader
-    /// may have decided to replace the pod.
+    /// The lease after a renewal that was sent at one time and acknowledged by another. An expired
+    /// one stays so: the leader may have decided to replace the pod.
     #[must_use]
     pub fn renewed(self, sent_us: i64, now_us: i64) -> Self {
         if now_us < self.stop_at_us() {

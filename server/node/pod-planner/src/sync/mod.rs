@@ -1,7 +1,8 @@
-//! The reconciliation of one pod with a container runtime: `step(pod, observed)` gives actions, `report` its status.
+//! The reconciliation of one pod with a container runtime: `step(pod, observed)` gives actions,
+//! `report` its status.
 //!
-//! Both depend on what the runtime shows, not on a record of what the agent did. So an agent that restarts goes on where
-//! the last one stopped, and touches no running container.
+//! Both depend on what the runtime shows, not on a record of what the agent did. So an agent that
+//! restarts goes on where the last one stopped, and touches no running container.
 
 pub mod fencing;
 mod observed;

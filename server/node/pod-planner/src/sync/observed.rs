@@ -41,13 +41,15 @@ pub struct Observed {
     pub pre_stopped: BTreeSet<String>,
     /// The ids of the instances whose stop has succeeded.
     pub stopped: BTreeSet<String>,
-    /// The ids of the instances that were stopped because their spec changed. They restart whatever the policy.
+    /// The ids of the instances that were stopped because their spec changed. They restart whatever
+    /// the policy.
     pub replaced: BTreeSet<String>,
     /// The last action of each target, where it failed.
     pub failures: BTreeMap<Target, Failure>,
     /// Why the node ends it, if it does.
     pub kill: Option<Kill>,
-    /// Set when its containers stop until the next boot, and the pod stays: their longest grace period.
+    /// Set when its containers stop until the next boot, and the pod stays: their longest grace
+    /// period.
     pub suspend_grace_s: Option<i64>,
     /// When it began to end: its containers share one grace period.
     pub ending_since_us: Option<i64>,
@@ -235,8 +237,8 @@ impl Observed {
         *failure = Failure { reason, message, at_us, backoff_us };
     }
 
-    /// Records a stop that the runtime has confirmed. A second one counts as a failure, which is returned: containerd goes on
-    /// listing an instance as running when it cannot store its exit.
+    /// Records a stop that the runtime has confirmed. A second one counts as a failure, which is
+    /// returned: containerd goes on listing an instance as running when it cannot store its exit.
     pub fn confirm_stop(&mut self, id: String, at_us: i64) -> Option<&Failure> {
         let target = Target::Id(id.clone());
         self.stopped.retain(|id| self.instances.iter().any(|instance| instance.id == *id));
@@ -257,7 +259,8 @@ impl Observed {
             .filter(move |instance| instance.name == name && instance.state != State::Created)
     }
 
-    /// Adds the instances that `status` knows and the runtime has lost, so that none runs twice that must run once.
+    /// Adds the instances that `status` knows and the runtime has lost, so that none runs twice
+    /// that must run once.
     pub fn recall(&mut self, pod: &Pod, status: &PodStatus) {
         for container in containers::all(pod) {
             let Some(entry) = container.status(status) else { continue };

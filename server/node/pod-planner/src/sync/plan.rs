@@ -12,7 +12,8 @@ use crate::spec::containers::{self, Container, Role};
 /// Instances kept of each container: the last one, and the one for `kubectl logs --previous`.
 const INSTANCES_KEPT: usize = 2;
 
-/// The longest grace period: 68 years. The API takes any 64-bit number of seconds, which no time in microseconds can hold.
+/// The longest grace period: 68 years. The API takes any 64-bit number of seconds, which no time in
+/// microseconds can hold.
 const GRACE_MAX_S: i64 = i32::MAX as i64;
 
 /// A task for the runtime or the machine.
@@ -36,7 +37,8 @@ pub enum Action {
     },
     /// Run the pre-stop hook of the sidecar of this id, which is stopped later.
     PreStop(String),
-    /// Run an instance's pre-stop hook unless that has run, signal it, and kill it after the grace period.
+    /// Run an instance's pre-stop hook unless that has run, signal it, and kill it after the grace
+    /// period.
     Stop {
         /// Id of the instance.
         id: String,
@@ -44,7 +46,8 @@ pub enum Action {
         grace_s: i64,
         /// The message of the event.
         why: String,
-        /// Whether its spec has changed. Who carries out the action then adds the id to [`Observed::replaced`].
+        /// Whether its spec has changed. Who carries out the action then adds the id to
+        /// [`Observed::replaced`].
         replace: bool,
     },
     /// Give the running instance of this id the resources of the spec.
@@ -163,8 +166,8 @@ impl Planner<'_> {
         });
     }
 
-    /// Stops all containers: the sidecars last, in the reverse order of their start. All pre-stop hooks run at
-    /// once, since the other containers may wait for what a sidecar's hook does.
+    /// Stops all containers: the sidecars last, in the reverse order of their start. All pre-stop
+    /// hooks run at once, since the other containers may wait for what a sidecar's hook does.
     fn end(&mut self) {
         let Progress { pod, observed, .. } = self.progress;
         let (since_us, grace_s) =
@@ -239,7 +242,8 @@ impl Planner<'_> {
             policy.restart_policy() == "RestartContainer"
                 && resize::differs_in(policy.resource_name(), pod, container.spec, instance)
         };
-        // An init container runs to its end, and a sidecar until it has started, whatever image the spec names by then.
+        // An init container runs to its end, and a sidecar until it has started, whatever image the
+        // spec names by then.
         let follows_image = container.role == Role::App
             || (container.role == Role::Sidecar && instance.health.started);
         let why = |what: &str, restarts: bool| match container.role {
@@ -268,7 +272,8 @@ impl Planner<'_> {
         }
     }
 
-    /// Starts one container. They start in order, so that a post-start hook holds back those that follow.
+    /// Starts one container. They start in order, so that a post-start hook holds back those that
+    /// follow.
     fn start_next(&mut self) {
         let pending = self.progress.pending_init();
         for container in containers::all(self.progress.pod) {

@@ -42,7 +42,8 @@ pub struct Health {
 }
 
 impl Health {
-    /// Before the first probe. What an earlier agent reported of the same instance holds, so that it stays in its Services.
+    /// Before the first probe. What an earlier agent reported of the same instance holds, so that
+    /// it stays in its Services.
     pub fn initial(container: Container<'_>, id: &str, status: &PodStatus) -> Self {
         let reported = container.status(status).filter(|entry| entry.container_id().ends_with(id));
         let holds =

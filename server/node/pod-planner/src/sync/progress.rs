@@ -6,11 +6,13 @@ use api_types::core::{Pod, PodPhase};
 use super::observed::{Instance, Observed, State, Target};
 use crate::spec::containers::{self, Container, Role};
 
-/// An instance that ran for this time is followed by the next without back-off, as with the kubelet.
+/// An instance that ran for this time is followed by the next without back-off, as with the
+/// kubelet.
 const BACKOFF_RESET_US: i64 = 600_000_000;
 /// The action of a restart rule that begins a new run of the pod in its sandbox.
 pub(super) const RESTART_ALL: &str = "RestartAllContainers";
-/// The longest pause before such a run. The kubelet has no back-off there, and takes about so long to notice an exit.
+/// The longest pause before such a run. The kubelet has no back-off there, and takes about so long
+/// to notice an exit.
 const RESTART_ALL_PAUSE_US: i64 = 1_000_000;
 
 pub(super) struct Progress<'a> {
@@ -20,10 +22,12 @@ pub(super) struct Progress<'a> {
     restart_all_us: Option<i64>,
 }
 
-/// When the run ends in which an exit has matched a rule `RestartAllContainers`; `None` while it goes on.
+/// When the run ends in which an exit has matched a rule `RestartAllContainers`; `None` while it
+/// goes on.
 ///
-/// The kubelet starts all of `spec.containers` before it notices an exit. So the containers that follow the one that has ended get
-/// their first start before the next run begins, unless that start fails.
+/// The kubelet starts all of `spec.containers` before it notices an exit. So the containers that
+/// follow the one that has ended get their first start before the next run begins, unless that
+/// start fails.
 fn end_of_run_us(pod: &Pod, observed: &Observed, exit: &Instance) -> Option<i64> {
     let successors =
         observed.history(&exit.name).filter(|instance| instance.attempt > exit.attempt);
@@ -64,7 +68,8 @@ impl<'a> Progress<'a> {
         Self { pod, observed, restart_all_us: ends.max() }
     }
 
-    /// Whether an instance has ended with a rule `RestartAllContainers` that waits for other containers to start.
+    /// Whether an instance has ended with a rule `RestartAllContainers` that waits for other
+    /// containers to start.
     pub fn awaits_restart_all(&self, container: Container<'_>, ended: &Instance) -> bool {
         container.role == Role::App
             && container.rule_for(ended.exit_code) == Some(RESTART_ALL)
@@ -84,7 +89,8 @@ impl<'a> Progress<'a> {
         self.restart_all_us.is_some_and(|at_us| instance.created_us <= at_us)
     }
 
-    /// Whether an instance belongs to the pod's present run. A new sandbox begins a new run, with the init containers.
+    /// Whether an instance belongs to the pod's present run. A new sandbox begins a new run, with
+    /// the init containers.
     pub fn is_current(&self, instance: &Instance) -> bool {
         self.observed.sandboxes.first().is_some_and(|s| s.id == instance.sandbox_id)
             && !self.superseded(instance)
@@ -97,7 +103,8 @@ impl<'a> Progress<'a> {
             || container.restarts(self.pod, ended.exit_code, ended.health.failed.is_some())
     }
 
-    /// How long after the end of an instance its successor starts. Another image or other resources may fare better.
+    /// How long after the end of an instance its successor starts. Another image or other resources
+    /// may fare better.
     pub fn backoff_us(&self, container: Container<'_>, ended: &Instance) -> i64 {
         let ran_long =
             ended.started_us > 0 && ended.finished_us - ended.started_us >= BACKOFF_RESET_US;

@@ -12,7 +12,8 @@ use super::progress::{Progress, RESTART_ALL};
 use crate::spec::containers::{self, Container, Role};
 use crate::spec::limits::qos_class;
 
-/// A failed pull shows as `ErrImagePull` for this time, which people and pollers notice, then as `ImagePullBackOff`.
+/// A failed pull shows as `ErrImagePull` for this time, which people and pollers notice, then as
+/// `ImagePullBackOff`.
 pub const PULL_ERROR_SHOWN_US: i64 = 4_000_000;
 /// Conditions that the node removes when they no longer hold.
 const TRANSIENT: [&str; 2] = ["PodResizePending", "PodResizeInProgress"];
@@ -63,7 +64,8 @@ pub fn merge_conditions(stored: &PodStatus, ours: &PodStatus) -> ListOf<PodCondi
     ours.conditions().iter().chain(stored.conditions().iter().filter(foreign)).collect()
 }
 
-/// The containers that have begun to wait for a reason, such as `CrashLoopBackOff`, between two statuses.
+/// The containers that have begun to wait for a reason, such as `CrashLoopBackOff`, between two
+/// statuses.
 pub fn newly_waiting<'a>(
     pod: &'a Pod,
     reason: &str,
@@ -76,7 +78,8 @@ pub fn newly_waiting<'a>(
     containers::all(pod).filter(|c| waits(c, after) && !waits(c, before)).collect()
 }
 
-/// The containers that have ended between two statuses, each with its end. One that has restarted meanwhile counts too.
+/// The containers that have ended between two statuses, each with its end. One that has restarted
+/// meanwhile counts too.
 pub fn newly_ended<'a>(
     pod: &'a Pod,
     before: &'a PodStatus,
@@ -198,7 +201,8 @@ impl Reporter<'_> {
         conditions
     }
 
-    /// The condition of a pod with a rule `RestartAllContainers`. It holds until the containers of the last run have ended.
+    /// The condition of a pod with a rule `RestartAllContainers`. It holds until the containers of
+    /// the last run have ended.
     fn all_restarting(&self) -> Option<PodCondition> {
         let Progress { pod, observed, .. } = self.progress;
         let mut rules =
@@ -267,7 +271,8 @@ impl Reporter<'_> {
         Some(("ContainersNotReady", format!("containers with unready status: [{names}]")))
     }
 
-    /// A pod that its node stops has no deletion timestamp, so only its readiness can take it out of its Services.
+    /// A pod that its node stops has no deletion timestamp, so only its readiness can take it out
+    /// of its Services.
     fn stopping(&self) -> Option<(&'static str, String)> {
         let observed = self.progress.observed;
         let is_stopping = observed.kill.is_some() || observed.suspend_grace_s.is_some();

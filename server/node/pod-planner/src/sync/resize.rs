@@ -92,7 +92,8 @@ pub fn in_progress<'a>(granted: &Pod, observed: &'a Observed) -> Option<&'a Inst
     observed.instances.iter().find(|instance| instance.alive() && is_behind(instance))
 }
 
-/// Adds the resources of the pod as a whole to its status: those that are granted, and those of its cgroup.
+/// Adds the resources of the pod as a whole to its status: those that are granted, and those of its
+/// cgroup.
 pub(super) fn report_totals(
     granted: &Pod,
     observed: &Observed,
@@ -122,7 +123,8 @@ pub(super) fn report_totals(
     }
 }
 
-/// The message of an event about a resize that is `started`, `Deferred` …: the resources that it is about, in JSON.
+/// The message of an event about a resize that is `started`, `Deferred` …: the resources that it is
+/// about, in JSON.
 pub fn event_message(state: &str, pod: &Pod, error: &str) -> String {
     let mut summary = json!({});
     for list in [PodSpec::INIT_CONTAINERS, PodSpec::CONTAINERS]

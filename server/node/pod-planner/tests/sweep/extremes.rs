@@ -1,4 +1,5 @@
-//! Every field of a kind, with the extreme values of its type. Validation is left out, so more is tried than the API would store.
+//! Every field of a kind, with the extreme values of its type. Validation is left out, so more is
+//! tried than the API would store.
 
 use api_json::{Value, json};
 use api_kinds::Kind;
@@ -93,7 +94,8 @@ fn collect(
     }
 }
 
-/// Runs `work` on an object with each extreme value in each field, and with random sets of them. `TRIREME_SEEDS` says how many.
+/// Runs `work` on an object with each extreme value in each field, and with random sets of them.
+/// `TRIREME_SEEDS` says how many.
 pub fn sweep(kind: &Kind, base: &Value, work: impl Fn(&Value)) {
     let (schema, mut all) = (Schema::of(kind).unwrap(), Vec::new());
     schema

@@ -11,7 +11,8 @@ pub fn parse(bytes: &[u8]) -> Option<Message> {
         .filter(|message| message.metadata.message_type == MessageType::Query)
 }
 
-/// A response in at most `limit` bytes. One that is too long keeps some answers, for resolvers that do not ask again over TCP.
+/// A response in at most `limit` bytes. One that is too long keeps some answers, for resolvers that
+/// do not ask again over TCP.
 ///
 /// # Errors
 /// When a record cannot be written.

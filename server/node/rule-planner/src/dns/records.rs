@@ -11,7 +11,8 @@ use crate::objects::{Endpoint, Name, Port, Service};
 /// The version of the specification.
 const SCHEMA_VERSION: &str = "1.1.0";
 
-/// The most SRV records of a name, which has its ports times its endpoints. No DNS message has room for more.
+/// The most SRV records of a name, which has its ports times its endpoints. No DNS message has room
+/// for more.
 const LOCATIONS_MAX: usize = 4096;
 
 /// The data of a record.
@@ -79,7 +80,8 @@ fn of_service(
     }
 }
 
-/// The SRV records of some ports. Those of a headless Service are its slices', whether or not the Service lists them.
+/// The SRV records of some ports. Those of a headless Service are its slices', whether or not the
+/// Service lists them.
 fn locations(
     cluster: &Cluster,
     name: &Name,

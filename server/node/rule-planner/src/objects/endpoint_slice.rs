@@ -11,7 +11,8 @@ use super::port::Port;
 #[derive(Debug)]
 pub(crate) struct EndpointSlice {
     pub service: Name,
-    /// Whether it is labelled as a headless Service's. Proxies leave such a slice out; DNS does not.
+    /// Whether it is labelled as a headless Service's. Proxies leave such a slice out; DNS does
+    /// not.
     pub is_headless: bool,
     pub ports: Box<[Port]>,
     pub endpoints: Box<[Endpoint]>,

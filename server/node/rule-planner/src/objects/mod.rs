@@ -1,4 +1,5 @@
-//! Objects of the API, reduced to what the network depends on. Only parsed values reach a rule, never an object's text.
+//! Objects of the API, reduced to what the network depends on. Only parsed values reach a rule,
+//! never an object's text.
 
 mod endpoint_slice;
 mod name;

@@ -20,7 +20,8 @@ pub struct Node {
     pub wireguard_key: Text,
     /// Whether it is ready, and not excluded from load balancers.
     pub(crate) takes_external_traffic: bool,
-    /// Whether it is being deleted, or the cluster autoscaler is about to: load balancers then drain it.
+    /// Whether it is being deleted, or the cluster autoscaler is about to: load balancers then
+    /// drain it.
     pub is_leaving: bool,
 }
 

@@ -26,8 +26,8 @@ pub(super) struct Group {
     pub frontends: Vec<Frontend>,
     /// Where new connections go.
     pub endpoints: BTreeSet<SocketAddr>,
-    /// Where existing connections may stay. While there is any, an empty group drops packets, as a load balancer may send the
-    /// next one to another node. Else it refuses them.
+    /// Where existing connections may stay. While there is any, an empty group drops packets, as a
+    /// load balancer may send the next one to another node. Else it refuses them.
     pub serving: BTreeSet<SocketAddr>,
 }
 
@@ -52,7 +52,8 @@ impl Frontend {
     }
 }
 
-/// A UDP port of a Service or a pod. UDP flows do not end by themselves, so those to former endpoints are deleted.
+/// A UDP port of a Service or a pod. UDP flows do not end by themselves, so those to former
+/// endpoints are deleted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UdpFrontend {
     /// Its address is unspecified when it stands for the node's addresses.
@@ -182,14 +183,16 @@ fn assign_slots(old: &[u32], mut members: BTreeSet<u32>) -> Vec<u32> {
     kept.into_iter().filter_map(|kept| kept.or_else(|| members.pop_first())).collect()
 }
 
-/// Adds the chain that chooses an endpoint, which groups of equal size and affinity share. Returns the group's verdict.
+/// Adds the chain that chooses an endpoint, which groups of equal size and affinity share. Returns
+/// the group's verdict.
 fn add_chooser(group: &Group, entries: &mut Entries) -> String {
     let count = group.endpoints.len();
     if count == 0 {
         return if group.serving.is_empty() { "goto refuse" } else { "drop" }.to_owned();
     }
     let draw = format!("meta priority set numgen random mod {count}");
-    // nft 1.0.6 cannot have packets write keys longer than 16 bytes. Clients with equal hashes merely share an endpoint.
+    // nft 1.0.6 cannot have packets write keys longer than 16 bytes. Clients with equal hashes
+    // merely share an endpoint.
     let hash_client =
         format!("meta priority set jhash {} saddr mod {} seed 1", keyword(group.family), u32::MAX);
     let (name, mut rules) = match group.affinity_s {

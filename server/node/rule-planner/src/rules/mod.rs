@@ -1,4 +1,5 @@
-//! The node's nftables rules: `table.nft`, and the elements, sets and chains that objects add to it.
+//! The node's nftables rules: `table.nft`, and the elements, sets and chains that objects add to
+//! it.
 
 mod balancer;
 mod inputs;
@@ -22,8 +23,8 @@ use crate::cluster::Outdated;
 use crate::local_node::LocalNode;
 use crate::problem::Problem;
 
-/// The most rules and set elements for one Service, and for the policies of one namespace: some 100 MB in the agent. A Service
-/// with 10,000 endpoints and 20 ports has less than half as many.
+/// The most rules and set elements for one Service, and for the policies of one namespace: some
+/// 100 MB in the agent. A Service with 10,000 endpoints and 20 ports has less than half as many.
 const ENTRIES_MAX: usize = 500_000;
 
 pub(crate) struct Rules {
@@ -41,7 +42,8 @@ impl Rules {
         }
     }
 
-    /// Generates the outdated rules anew. Their owners are Services, and two names that no Service can have.
+    /// Generates the outdated rules anew. Their owners are Services, and two names that no Service
+    /// can have.
     pub fn update(&mut self, inputs: &Inputs<'_>, outdated: &Outdated) {
         for name in &outdated.services {
             let (owner, balancer) = (name.to_string(), &mut self.balancer);
@@ -70,7 +72,8 @@ impl Rules {
         }
     }
 
-    /// Counts all UDP frontends as changed: packets may have passed while the kernel had other rules.
+    /// Counts all UDP frontends as changed: packets may have passed while the kernel had other
+    /// rules.
     pub fn touch_udp(&mut self) {
         self.balancer.touch_udp();
     }

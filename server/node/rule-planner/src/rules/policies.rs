@@ -1,7 +1,9 @@
-//! NetworkPolicies as rules: a chain for each direction and combination of policies that isolates a pod of this node, with one
-//! rule for each peer and protocol. Selected peers and lists of ports are sets, so a policy costs its peers plus its ports.
+//! NetworkPolicies as rules: a chain for each direction and combination of policies that isolates a
+//! pod of this node, with one rule for each peer and protocol. Selected peers and lists of ports
+//! are sets, so a policy costs its peers plus its ports.
 //!
-//! The addresses of this node's pods come from its attachments, not from their status: rules exist before the pod's link does.
+//! The addresses of this node's pods come from its attachments, not from their status: rules exist
+//! before the pod's link does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{Debug, Display};
@@ -97,8 +99,8 @@ impl<'a> PodChain<'a> {
         );
     }
 
-    /// The policies that apply to the pod, with their rules; `None` when it is not isolated. While its labels are unknown, every
-    /// policy of its namespace isolates it and none allows anything.
+    /// The policies that apply to the pod, with their rules; `None` when it is not isolated. While
+    /// its labels are unknown, every policy of its namespace isolates it and none allows anything.
     fn isolating(&self) -> Option<Vec<(&'a Name, &'a [PolicyRule])>> {
         let cluster = self.inputs.cluster;
         let pod = cluster.pods.get(self.pod);
@@ -124,7 +126,8 @@ impl<'a> PodChain<'a> {
         Some(())
     }
 
-    /// The expressions that match a peer, each followed by a space; `None` when no packet can match.
+    /// The expressions that match a peer, each followed by a space; `None` when no packet can
+    /// match.
     fn match_peer(&mut self, peer: &Peer) -> Option<String> {
         let end = if self.direction == Direction::Ingress { "saddr" } else { "daddr" };
         let field = format!("{} {end}", keyword(self.family));

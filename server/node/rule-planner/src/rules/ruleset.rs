@@ -1,7 +1,8 @@
 //! The variable part of the tables, and the scripts that bring its changes to the kernel.
 //!
-//! Each entry has an owner, who replaces all its entries at once. Several owners can want the same item: a chain that they share,
-//! or an external IP that they compete for. The first owner by name has its way, on every node and in any order of events.
+//! Each entry has an owner, who replaces all its entries at once. Several owners can want the same
+//! item: a chain that they share, or an external IP that they compete for. The first owner by name
+//! has its way, on every node and in any order of events.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -23,7 +24,8 @@ enum Item {
 type Key = Arc<(Family, Item)>;
 type Owner = Arc<str>;
 
-/// The items of one owner, each with its content: a set's type, a chain's rules, an element's value.
+/// The items of one owner, each with its content: a set's type, a chain's rules, an element's
+/// value.
 #[derive(Default)]
 pub(super) struct Entries(BTreeMap<(Family, Item), Text>);
 
@@ -123,7 +125,8 @@ impl Ruleset {
 #[derive(Default)]
 struct Script {
     text: String,
-    /// The last command, when it has a list of elements that can go on: `nft` is much quicker with few commands.
+    /// The last command, when it has a list of elements that can go on: `nft` is much quicker with
+    /// few commands.
     list: Option<String>,
 }
 

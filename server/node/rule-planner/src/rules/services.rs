@@ -1,4 +1,5 @@
-//! The service proxy's decisions: which endpoints each frontend of a Service leads to from this node.
+//! The service proxy's decisions: which endpoints each frontend of a Service leads to from this
+//! node.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -51,7 +52,8 @@ pub(super) fn groups(inputs: &Inputs<'_>, name: &Name) -> Result<Vec<Group>, Pro
     Ok(groups)
 }
 
-/// Lets another network plugin's pods reach themselves through a Service, even with addresses outside the node's subnet.
+/// Lets another network plugin's pods reach themselves through a Service, even with addresses
+/// outside the node's subnet.
 pub(super) fn add_hairpins(inputs: &Inputs<'_>, name: &Name, entries: &mut Entries) {
     let node = inputs.node;
     if node.connects_pods || !node.proxies_services {
@@ -65,7 +67,8 @@ pub(super) fn add_hairpins(inputs: &Inputs<'_>, name: &Name, entries: &mut Entri
     }
 }
 
-/// About how many entries a Service needs: each port has its own for every frontend, source range and endpoint.
+/// About how many entries a Service needs: each port has its own for every frontend, source range
+/// and endpoint.
 fn size(inputs: &Inputs<'_>, name: &Name, service: &Service) -> usize {
     let frontends =
         service.external_ips.len() + service.balancer_ips.len() * (1 + service.source_ranges.len());
@@ -111,7 +114,8 @@ fn port_groups(
     (all, local)
 }
 
-/// The endpoints of the two Services that the agent stands behind. A `kube-dns` with a selector is the cluster's own DNS server.
+/// The endpoints of the two Services that the agent stands behind. A `kube-dns` with a selector is
+/// the cluster's own DNS server.
 fn built_in_endpoints(
     inputs: &Inputs<'_>,
     name: &Name,
@@ -135,7 +139,8 @@ fn built_in_endpoints(
     (*name == Name::dns_service() && !service.has_selector).then(|| agent(DNS_PORT).collect())
 }
 
-/// The ready endpoints that are meant for a node or a zone, if there is one and all ready endpoints have such hints.
+/// The ready endpoints that are meant for a node or a zone, if there is one and all ready endpoints
+/// have such hints.
 fn hinted(
     targets: &[Target<'_>],
     place: &str,
@@ -163,7 +168,8 @@ fn select(targets: &[Target<'_>], is_wanted: impl Fn(&Endpoint) -> bool) -> BTre
         .collect()
 }
 
-/// A load balancer on the node's external address serves on its internal one too: NAT delivers the packets there.
+/// A load balancer on the node's external address serves on its internal one too: NAT delivers the
+/// packets there.
 fn balancer_ips(node: &LocalNode, service: &Service) -> Vec<IpAddr> {
     let mut ips = service.balancer_ips.clone();
     if node.external_addresses.iter().any(|ip| ips.contains(ip)) && !ips.contains(&node.address) {

@@ -4,7 +4,8 @@ use api_kinds::networking::cidr::Family;
 
 use crate::local_node::{DNS_PORT, POD_LINK_PREFIX, VXLAN_PORT};
 
-/// The first byte in the mark of a connection whose endpoint may be on any node. It is arbitrary, and tells our marks from others'.
+/// The first byte in the mark of a connection whose endpoint may be on any node. It is arbitrary,
+/// and tells our marks from others'.
 pub const CLUSTER_SCOPE: u32 = 0x5400_0000;
 /// The same for an endpoint that is on this node, and sees the client's address.
 pub(super) const LOCAL_SCOPE: u32 = 0x5500_0000;
@@ -33,7 +34,8 @@ pub(super) fn creation_script(family: Family) -> String {
 /// The chain that drops the kernel's refusals of DNS queries.
 pub fn dns_refusals_chain(family: Family) -> String {
     let (icmp, ip_header_bytes) = if family == Family::V4 { ("icmp", 20) } else { ("icmpv6", 40) };
-    // The refused packet's destination port follows the ICMP header, its IP header and its source port.
+    // The refused packet's destination port follows the ICMP header, its IP header and its source
+    // port.
     let quoted_port_bit = (8 + ip_header_bytes + 2) * 8;
     include_str!("dns_refusals.nft")
         .replace("$icmp", icmp)
@@ -46,7 +48,8 @@ pub fn deletion_script(family: Family) -> String {
     format!("add table {0} trireme\ndelete table {0} trireme\n", keyword(family))
 }
 
-/// A script that changes nothing, and fails when the table of a family is missing. To list tables, nft reads all their elements.
+/// A script that changes nothing, and fails when the table of a family is missing. To list tables,
+/// nft reads all their elements.
 pub fn probe_script(family: Family) -> String {
     format!("add chain {} trireme refuse\n", keyword(family))
 }

@@ -11,8 +11,9 @@ use super::ruleset::Entries;
 use crate::attachment::HostPort;
 use crate::local_node::{API_RELAY_PORT, DNS_PORT};
 
-/// So many addresses of the node's subnet are in `hairpin` from the start: all of the usual subnet. Then most pods start
-/// without a transaction, and those of another network plugin reach themselves too.
+/// So many addresses of the node's subnet are in `hairpin` from the start: all of the usual subnet.
+/// Then most pods start without a transaction, and those of another network plugin reach themselves
+/// too.
 const PREPARED_ADDRESSES: usize = 256;
 
 pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {

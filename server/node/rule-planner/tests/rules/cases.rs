@@ -237,7 +237,8 @@ fn names_resolve_as_the_specification_says() {
     }
 }
 
-/// A node with so many pods, all isolated by one policy with these ingress rules. Returns its script.
+/// A node with so many pods, all isolated by one policy with these ingress rules. Returns its
+/// script.
 fn isolate(dataplane: &mut Dataplane, pods: u8, ingress: &Value) -> String {
     let spec = json!({"podSelector": {}, "policyTypes": ["Ingress"], "ingress": ingress});
     dataplane.apply(

@@ -1,4 +1,5 @@
-//! An interpreter of the part of nftables' language that the rules use. It panics where the kernel would refuse.
+//! An interpreter of the part of nftables' language that the rules use. It panics where the kernel
+//! would refuse.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

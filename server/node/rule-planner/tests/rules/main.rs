@@ -1,4 +1,5 @@
-//! The rules as data: the scripts for `nft` run in an interpreter, and packets must go where a model of Kubernetes sends them.
+//! The rules as data: the scripts for `nft` run in an interpreter, and packets must go where a
+//! model of Kubernetes sends them.
 //!
 //! `TRIREME_SEEDS` sets the number of random clusters.
 

@@ -1,4 +1,5 @@
-//! Random clusters of two nodes, as `n1` sees them. All comes from small sets, so that objects meet and compete.
+//! Random clusters of two nodes, as `n1` sees them. All comes from small sets, so that objects meet
+//! and compete.
 //!
 //! An address is a network and a host. Networks 1 and 2 have the pods of `n1` and `n2`.
 

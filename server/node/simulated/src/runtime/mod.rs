@@ -1,4 +1,5 @@
-//! The simulated container runtime of one pod: it carries out the actions of the pod planner by timers. The caller passes the time.
+//! The simulated container runtime of one pod: it carries out the actions of the pod planner by
+//! timers. The caller passes the time.
 
 use std::time::{Duration, Instant};
 
@@ -16,11 +17,13 @@ use crate::manifest::{exit_code, is_missing};
 const NAME: &str = "simulated";
 /// The id of a pod's only sandbox.
 const SANDBOX: &str = "0";
-/// How long a container goes on with its old image: a kubelet, too, needs seconds to stop it and to report that.
+/// How long a container goes on with its old image: a kubelet, too, needs seconds to stop it and to
+/// report that.
 const IMAGE_CHANGE: Duration = Duration::from_secs(3);
 /// Between two pulls of a missing image: the kubelet's longest back-off.
 const PULL_BACKOFF_US: i64 = 300_000_000;
-/// Plans in one call. Each starts one container, and a pod with thousands must not hold up the others.
+/// Plans in one call. Each starts one container, and a pod with thousands must not hold up the
+/// others.
 const PLANS_MAX: usize = 64;
 /// The exit codes after SIGKILL and SIGTERM: 128 and the signal's number.
 const KILLED: i32 = 137;
@@ -51,7 +54,8 @@ pub(crate) struct Runtime {
     pod: Pod,
     script: PodScript,
     observed: Observed,
-    /// When the node accepted the pod. `startTime` is cut to a whole second, and serves only for an adopted pod.
+    /// When the node accepted the pod. `startTime` is cut to a whole second, and serves only for an
+    /// adopted pod.
     accepted_us: Option<i64>,
     /// In the order in which they fire.
     timers: Vec<Timer>,
@@ -67,7 +71,8 @@ impl Runtime {
         Self { pod, script, observed, accepted_us: None, timers: Vec::new(), end: None }
     }
 
-    /// Takes over the containers that an earlier process has reported, as real ones outlive their agent.
+    /// Takes over the containers that an earlier process has reported, as real ones outlive their
+    /// agent.
     pub fn adopt(&mut self, status: &PodStatus, now: Now) {
         let pod = self.pod.clone();
         for container in containers::all(&pod) {
@@ -102,7 +107,8 @@ impl Runtime {
         &self.pod
     }
 
-    /// Takes a version of the pod, unless a newer one is known: the answer to a write overtakes the watch.
+    /// Takes a version of the pod, unless a newer one is known: the answer to a write overtakes the
+    /// watch.
     pub fn update(&mut self, pod: Pod) {
         let version = |pod: &Pod| pod.metadata().resource_version().parse::<u64>().ok();
         if version(&pod) < version(&self.pod) {
@@ -131,7 +137,8 @@ impl Runtime {
         report::status(&self.pod, &self.observed, context)
     }
 
-    /// Fires the timers that are due, and does what the planner decides. Returns when to call it again.
+    /// Fires the timers that are due, and does what the planner decides. Returns when to call it
+    /// again.
     pub fn advance(&mut self, now: Now) -> Option<Instant> {
         let due = self.timers.partition_point(|timer| timer.at <= now.instant);
         for Timer { id, event, .. } in self.timers.drain(..due).collect::<Vec<_>>() {
@@ -179,7 +186,8 @@ impl Runtime {
             }
         }
         let grace = Duration::from_secs(sync::grace_s(&self.pod, &self.observed).unsigned_abs());
-        // The stop delay is that of a deleted pod as a whole, however many sidecars stop one after another.
+        // The stop delay is that of a deleted pod as a whole, however many sidecars stop one after
+        // another.
         let delay = if self.is_deleted() { self.script.stop.min(grace) } else { Duration::ZERO };
         let is_killed =
             self.observed.kill.is_some() || (self.is_deleted() && self.script.stop > grace);

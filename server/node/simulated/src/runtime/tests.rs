@@ -1,4 +1,5 @@
-//! Simulated pods through their lives, with a clock that jumps from timer to timer. Each line is one write of the status.
+//! Simulated pods through their lives, with a clock that jumps from timer to timer. Each line is
+//! one write of the status.
 
 use api_json::{Value, json};
 
@@ -34,7 +35,8 @@ impl World {
         Self { pod, runtime, written: PodStatus::default(), origin, now_ms: 0 }
     }
 
-    /// Lets time pass, and describes each new status: its time, its phase, and the state of each container.
+    /// Lets time pass, and describes each new status: its time, its phase, and the state of each
+    /// container.
     fn run(&mut self, for_ms: u64) -> Vec<String> {
         let (end_ms, mut writes) = (self.now_ms + for_ms, Vec::new());
         while self.now_ms <= end_ms {

@@ -60,7 +60,8 @@ impl Host {
         let at = |name: &str| folder.path().join(name);
         let printed = ok(&["envtest", at("assets").to_str().expect("UTF-8")]);
         assert_eq!(PathBuf::from(printed.trim()), at("assets").canonicalize().expect("made"));
-        // Servers and clients have different CAs, and the servers' is not among the files of the flags.
+        // Servers and clients have different CAs, and the servers' is not among the files of the
+        // flags.
         for (authority, leaf) in
             [("serving-ca", "apiserver"), ("sa-ca", "sa-signer"), ("client-cert-auth-ca", "admin")]
         {
@@ -140,7 +141,8 @@ impl Host {
         command
     }
 
-    /// Starts a kube-apiserver, and returns the administrator's client once `/healthz` tells anybody that it is ready.
+    /// Starts a kube-apiserver, and returns the administrator's client once `/healthz` tells
+    /// anybody that it is ready.
     async fn start(&self, offset: u16, scope: &str, flags: &[&str]) -> (Process, Client) {
         let mut server = Process(self.command(offset, scope).args(flags).spawn().expect("it runs"));
         let address = SocketAddr::from(([127, 0, 0, 1], self.ports.base() + offset));
@@ -205,7 +207,8 @@ async fn the_variable_chooses_what_runs_and_data_outlive_a_restart() {
     }
     create_deployment(&client).await;
 
-    // A definition is established by the loop that would run the other controllers, so they have had their turn by then.
+    // A definition is established by the loop that would run the other controllers, so they have
+    // had their turn by then.
     let versions = json!([{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}}}]);
     let spec = json!({"group": "example.com", "scope": "Cluster", "names": {"plural": "as", "kind": "A"}, "versions": versions});
     let definition = json!({"metadata": {"name": "as.example.com"}, "spec": spec});

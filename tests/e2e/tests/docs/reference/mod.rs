@@ -1,4 +1,5 @@
-//! The generated pages of the reference: flags from the binary's help, and metrics from a cluster's `/metrics`.
+//! The generated pages of the reference: flags from the binary's help, and metrics from a cluster's
+//! `/metrics`.
 //!
 //! With `TRIREME_RECORD=1` the tests write the pages instead of comparing them.
 
@@ -46,7 +47,8 @@ fn escape(text: &str) -> String {
     parts.collect::<Vec<_>>().join("`").replace('|', "\\|")
 }
 
-/// Appends the section of a command, and those of its subcommands. `inherited` has the rows of the commands above it.
+/// Appends the section of a command, and those of its subcommands. `inherited` has the rows of the
+/// commands above it.
 fn describe(words: &[&str], inherited: &[String], page: &mut String) {
     // Help shows the values of variables that are set.
     let output =
@@ -153,7 +155,8 @@ async fn metrics_page_matches_a_cluster() {
         ("Front doors", vec![after_front(1)], BTreeSet::new()),
         ("Agents with simulated nodes", vec![after_front(2)], BTreeSet::new()),
     ];
-    // Some families appear with their first event, and the scheduler's attempt is the last of these.
+    // Some families appear with their first event, and the scheduler's attempt is the last of
+    // these.
     let begun = Instant::now();
     let generated = loop {
         let mut generated = String::new();

@@ -1,4 +1,5 @@
-//! Undo while controllers run: known accidents, and random ones. `TRIREME_UNDO_SEEDS=0..100` chooses the seeds.
+//! Undo while controllers run: known accidents, and random ones. `TRIREME_UNDO_SEEDS=0..100`
+//! chooses the seeds.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -110,7 +111,8 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
     shell.run(&format!("{SCRIPT} {namespace} shop"))?;
     let script = format!("CONTINUE=1 {SCRIPT} {namespace}");
     shell.run(&format!("{script} ledger"))?;
-    // The operator acts between all other steps. Its writes fail in a namespace that is being deleted.
+    // The operator acts between all other steps. Its writes fail in a namespace that is being
+    // deleted.
     let operate = || shell.run(&format!("{script} operate 2>/dev/null || true"));
     let before = state(shell, &namespace)?;
     let moment = shell.revision()?;
@@ -147,7 +149,8 @@ fn random_accident(shell: &Shell, seed: u64) -> Result<()> {
         story += &operate()?;
     }
     let mut outcome = shell.run(&format!("trireme {undo}"));
-    // A snapshot that went with its owner or its namespace is lost, and the user has to accept that.
+    // A snapshot that went with its owner or its namespace is lost, and the user has to accept
+    // that.
     if outcome
         .as_ref()
         .is_err_and(|said| said.to_string().contains(&format!("--exclude {SNAPSHOTS}")))

@@ -12,7 +12,8 @@ use super::{DEFINITION, Running, Shell};
 /// In Secrets. No output may have it.
 const SECRET: &str = "Zq7xKv9wRj4m";
 const SECRET_BASE64: &str = "WnE3eEt2OXdSajRt";
-/// In objects of the other encrypted kinds. Diffs and audit events show it, but no store or backup does.
+/// In objects of the other encrypted kinds. Diffs and audit events show it, but no store or backup
+/// does.
 const ENCRYPTED: &str = "Hb3nYt8cLf5d";
 /// In an object that is not encrypted, to show that the search can read a file.
 const PLAIN: &str = "Wg6pDs2uXe1k";

@@ -105,7 +105,8 @@ impl Shell {
             .to_owned())
     }
 
-    /// The objects of `shop` and the volumes, with names in place of UIDs. Of pods only owner and phase count.
+    /// The objects of `shop` and the volumes, with names in place of UIDs. Of pods only owner and
+    /// phase count.
     fn objects(&self) -> Result<BTreeMap<String, Value>> {
         let mut list = self.json(&format!("kubectl -n shop get {KINDS} -o json"))?;
         let name = |object: &Value| {

@@ -1,4 +1,5 @@
-//! The history of objects on real processes: through a failover, by kubectl and gRPC, and through a backup.
+//! The history of objects on real processes: through a failover, by kubectl and gRPC, and through a
+//! backup.
 
 use std::time::{Duration, Instant, UNIX_EPOCH};
 

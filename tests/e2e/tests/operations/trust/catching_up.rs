@@ -1,4 +1,5 @@
-//! The first requests to a master that has lost its data folder, and replays the log from its beginning.
+//! The first requests to a master that has lost its data folder, and replays the log from its
+//! beginning.
 
 use std::fs;
 
@@ -94,7 +95,8 @@ async fn etcds_authentication_is_not_taken_for_off() -> Result<()> {
     auth.user_grant_role(pb::AuthUserGrantRoleRequest { user: "root".into(), role: "root".into() })
         .await?;
     auth.auth_enable(pb::AuthEnableRequest {}).await?;
-    // Without TLS, a connection may be to the socket by which `trireme local` sees that the port is free.
+    // Without TLS, a connection may be to the socket by which `trireme local` sees that the port is
+    // free.
     let read = first(async || match KvClient::connect(url(2)).await?.range(range()).await {
         Err(broken) if broken.code() == Code::Unknown => Err(anyhow::Error::from(broken)),
         answer => Ok(answer),

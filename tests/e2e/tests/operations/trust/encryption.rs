@@ -1,4 +1,5 @@
-//! Encryption at rest by `--encryption-provider-config`, with a KMS v2 plugin in a process of its own.
+//! Encryption at rest by `--encryption-provider-config`, with a KMS v2 plugin in a process of its
+//! own.
 
 use std::fs;
 use std::io::{BufRead, BufReader};

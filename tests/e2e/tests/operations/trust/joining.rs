@@ -38,7 +38,8 @@ fn with_headers<T>(message: T, headers: &[(&'static str, String)]) -> Request<T>
 
 type Headers = Vec<(&'static str, String)>;
 
-/// The client certificate and the headers of each way to be jane of a group, other than by the cluster's CA.
+/// The client certificate and the headers of each way to be jane of a group, other than by the
+/// cluster's CA.
 fn ways(group: &str) -> [(Option<String>, Headers); 4] {
     let named = |user, groups| vec![(user, "jane".to_owned()), (groups, group.to_owned())];
     [

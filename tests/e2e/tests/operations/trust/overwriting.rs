@@ -4,7 +4,8 @@ use std::process::Command;
 
 use tests_e2e::cluster::binary;
 
-/// A master's directory `m1` of the CA in `ca`, a copy of it in `before`, and a second CA in `other`.
+/// A master's directory `m1` of the CA in `ca`, a copy of it in `before`, and a second CA in
+/// `other`.
 const SETUP: &str = r#"
 trireme() { "$TRIREME" "$@"; }
 issue() { trireme certs issue --admin=admin "$@"; }

@@ -1,4 +1,5 @@
-//! Member ids belong to certificates, and a removed or replaced master stays out until it gets a token.
+//! Member ids belong to certificates, and a removed or replaced master stays out until it gets a
+//! token.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! etcd's runbooks on the data directory: restores, replacements, lost stores, and the check before a move.
+//! etcd's runbooks on the data directory: restores, replacements, lost stores, and the check before
+//! a move.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! `trireme import` of a stock control plane (`fixtures/stock/up.sh`), with the commands of the manual's page.
+//! `trireme import` of a stock control plane (`fixtures/stock/up.sh`), with the commands of the
+//! manual's page.
 
 use std::io::Write;
 use std::os::unix::process::CommandExt;
@@ -66,7 +67,8 @@ impl Stock {
         self.dir.path().join(name)
     }
 
-    /// Runs a script. A restored cluster gets no controllers, so that its objects stay as they were imported.
+    /// Runs a script. A restored cluster gets no controllers, so that its objects stay as they were
+    /// imported.
     fn command(&self, script: &str) -> Command {
         let mut bash = Command::new("bash");
         bash.args(["-euo", "pipefail", "-c", script]).current_dir(self.dir.path());
@@ -127,7 +129,8 @@ fn a_stock_cluster_is_rehearsed_and_imported() {
         return;
     }
     let stock = Stock::start();
-    // The stock controllers may still have work, which ours would finish. A fault of ours shows in every attempt.
+    // The stock controllers may still have work, which ours would finish. A fault of ours shows in
+    // every attempt.
     let blocks =
         pages::blocks("docs/operate/import.md").into_iter().filter(|block| block.language == "sh");
     let (rehearsals, others): (Vec<_>, Vec<_>) =
@@ -169,7 +172,8 @@ fn a_stock_cluster_is_rehearsed_and_imported() {
     check_large_import(&stock);
 }
 
-/// The restored cluster has the objects that the old one had at the snapshot's revision, at higher revisions.
+/// The restored cluster has the objects that the old one had at the snapshot's revision, at higher
+/// revisions.
 fn check_objects(stock: &Stock, revision: u64) {
     for path in COMPARED.split_whitespace() {
         let list = |kubeconfig: &str, query: &str| {
@@ -198,7 +202,8 @@ fn check_objects(stock: &Stock, revision: u64) {
                 // A default that 1.34 does not have.
                 old["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = 1.into();
             }
-            // A local cluster lacks the report's --cloud-provider=external, and gives load balancers addresses.
+            // A local cluster lacks the report's --cloud-provider=external, and gives load
+            // balancers addresses.
             assert!(old == new || old["spec"]["type"] == "LoadBalancer", "{path}:\n{old}\n{new}");
         }
     }

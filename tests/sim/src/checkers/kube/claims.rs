@@ -1,4 +1,5 @@
-//! Claims are bound once: by either side's word a volume never has a second claim, nor a claim a second volume.
+//! Claims are bound once: by either side's word a volume never has a second claim, nor a claim a
+//! second volume.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +8,8 @@ use raft_state::Event;
 use crate::checkers::checker::{Checker, CommittedEntry};
 use crate::kube::objects;
 
-/// Every pair of a claim's UID and a volume's name that was ever written. No world recycles volumes.
+/// Every pair of a claim's UID and a volume's name that was ever written. No world recycles
+/// volumes.
 #[derive(Default)]
 pub struct Claims(BTreeSet<(String, String)>);
 

@@ -1,7 +1,8 @@
-//! Rolling updates: at every revision a Deployment has no more pods than `maxSurge` allows, and no fewer available pods
-//! than `maxUnavailable` allows.
+//! Rolling updates: at every revision a Deployment has no more pods than `maxSurge` allows, and no
+//! fewer available pods than `maxUnavailable` allows.
 //!
-//! Between two convergences the size moves between the sizes requested since the first: they are the bounds.
+//! Between two convergences the size moves between the sizes requested since the first: they are
+//! the bounds.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,8 @@ use crate::checkers::checker::{Checker, CommittedEntry};
 use crate::kube::objects::{self, DEPLOYMENTS, Object, PODS};
 use crate::workloads::deployments::SLACK;
 
-/// A Deployment that has been converged for so long has no earlier decision under way: longer than a controller's call
-/// may take.
+/// A Deployment that has been converged for so long has no earlier decision under way: longer than
+/// a controller's call may take.
 const SETTLED_US: u64 = 2_500_000;
 
 /// Deployments and their pods, as the log has them.
@@ -76,7 +77,8 @@ impl Deployments {
             (deployment.smaller, deployment.larger) = (settled, settled);
         }
         if deployment.converged.is_none() {
-            // As in Kubernetes, scaling down during a rollout shrinks ReplicaSets in proportion, whichever has the available pods.
+            // As in Kubernetes, scaling down during a rollout shrinks ReplicaSets in proportion,
+            // whichever has the available pods.
             deployment.smaller =
                 deployment.smaller.saturating_sub(deployment.size.saturating_sub(size));
         }

@@ -36,8 +36,8 @@ impl Raft {
         self.when_synced(Waiting::OwnVote { term });
     }
 
-    /// Whether this member may become a candidate: voters may, and a voter that an uncommitted entry removes, for it
-    /// may be the only one that has the entry (thesis, 4.2.2).
+    /// Whether this member may become a candidate: voters may, and a voter that an uncommitted
+    /// entry removes, for it may be the only one that has the entry (thesis, 4.2.2).
     fn may_lead(&self) -> bool {
         let votes = |config: &Config| config.voters.contains(&self.id);
         let committed = self.configs.range(..=self.commit).next_back();
@@ -85,7 +85,8 @@ impl Raft {
         self.beat();
     }
 
-    /// Whether a quorum answered within the last election timeout: a leader without one serves no reads or writes.
+    /// Whether a quorum answered within the last election timeout: a leader without one serves no
+    /// reads or writes.
     pub fn has_quorum(&self) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let since = self.now_us.saturating_sub(self.timing.election_us.0);

@@ -51,7 +51,8 @@ pub enum Body {
     Appended {
         /// The term of the leader that is answered.
         term: u64,
-        /// The last index at which the follower's log matches the leader's; `None` when `prev` does not match.
+        /// The last index at which the follower's log matches the leader's; `None` when `prev` does
+        /// not match.
         matched: Option<u64>,
         /// The index that the leader may try next.
         hint: u64,

@@ -1,7 +1,8 @@
-//! A model of Raft (Ongaro, Ousterhout, "In search of an understandable consensus algorithm", 2014), small but
-//! complete, so that the code above it meets every fault that raft/node can pass on: elections, rival leaders,
-//! conflicting log tails, snapshot installs, membership changes one server at a time (Ongaro's thesis, 4.1), read index
-//! (thesis, 6.4), and a log whose tail is lost unless it was synced.
+//! A model of Raft (Ongaro, Ousterhout, "In search of an understandable consensus algorithm",
+//! 2014), small but complete, so that the code above it meets every fault that raft/node can pass
+//! on: elections, rival leaders, conflicting log tails, snapshot installs, membership changes one
+//! server at a time (Ongaro's thesis, 4.1), read index (thesis, 6.4), and a log whose tail is lost
+//! unless it was synced.
 //!
 //! A [`Raft`] is a value: messages and times go in, messages and disk writes come out.
 
@@ -50,7 +51,8 @@ pub enum Output {
     Write(u64, Write),
     /// Replace the state by this snapshot.
     Install(Checkpoint),
-    /// The read index of a ticket: the read may go ahead once it is applied; `None` when no leader confirmed it.
+    /// The read index of a ticket: the read may go ahead once it is applied; `None` when no leader
+    /// confirmed it.
     Readable(u64, Option<u64>),
     /// A proposal was refused, named by its first sequence number.
     Refused(u64),
@@ -71,7 +73,8 @@ struct Leader {
     round: u64,
     heartbeat_due_us: u64,
     reads: Vec<(u64, u64, Reader)>,
-    /// The first entry of its term: nothing is read and no configuration changed before it is committed.
+    /// The first entry of its term: nothing is read and no configuration changed before it is
+    /// committed.
     first: u64,
     /// The index of the last round that a quorum confirmed: only a planted bug uses it.
     confirmed: Option<u64>,
@@ -86,8 +89,9 @@ struct Peer {
     heard_us: u64,
     /// A snapshot is under way until then, and no entries are sent.
     snapshot_until_us: u64,
-    /// It rejected the last entries: the leader searches for the index where the logs match, one message at a time.
-    /// With more than one, every answer would cause a further attempt, and duplicated messages would multiply.
+    /// It rejected the last entries: the leader searches for the index where the logs match, one
+    /// message at a time. With more than one, every answer would cause a further attempt, and
+    /// duplicated messages would multiply.
     probing: bool,
 }
 
@@ -256,7 +260,8 @@ impl Raft {
 
     fn release(&mut self, waiting: Waiting) {
         match waiting {
-            // An acknowledgement to a leader of an earlier term: the entries may have been truncated meanwhile.
+            // An acknowledgement to a leader of an earlier term: the entries may have been
+            // truncated meanwhile.
             Waiting::Send(_, body) if body.term() != Some(self.term) => {}
             Waiting::Send(to, body) => self.out.push(Output::Send(to, body)),
             Waiting::Durable { term, index } => {

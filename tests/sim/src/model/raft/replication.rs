@@ -46,8 +46,9 @@ impl Raft {
         ));
     }
 
-    /// Tells the sender of a stale message the current term. The sender may lead in it by now and has begun to count
-    /// rounds anew: the answer names no round, so that none of the old ones passes for a new one.
+    /// Tells the sender of a stale message the current term. The sender may lead in it by now and
+    /// has begun to count rounds anew: the answer names no round, so that none of the old ones
+    /// passes for a new one.
     fn reject_stale(&mut self, from: MemberId) {
         self.send(from, Body::Appended { term: self.term, matched: None, hint: 0, round: 0 });
     }

@@ -1,6 +1,8 @@
-//! Availability while faults last: a member that is ready serves, and so does each voter of a connected majority of sound members.
+//! Availability while faults last: a member that is ready serves, and so does each voter of a
+//! connected majority of sound members.
 //!
-//! To serve is to be ready and answer a linearizable read. The probes write nothing, so that a quiet store stays quiet.
+//! To serve is to be ready and answer a linearizable read. The probes write nothing, so that a
+//! quiet store stays quiet.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +15,11 @@ use crate::common::tasks::{ProcessId, WORLD};
 use crate::real::world::World;
 use crate::simulation::SimulatedWorld;
 
-/// How long a member may be ready without serving: about three times what it takes to notice a lost quorum.
+/// How long a member may be ready without serving: about three times what it takes to notice a lost
+/// quorum.
 const READY_LIMIT_US: u64 = 10_000_000;
-/// How long a majority may take: a slow start, a second of waiting for a silent witness, and elections after their longest back-off.
+/// How long a majority may take: a slow start, a second of waiting for a silent witness, and
+/// elections after their longest back-off.
 const MAJORITY_LIMIT_US: u64 = 10_000_000;
 /// The deadline of a probe: many round trips on the slowest link.
 const PROBE_LIMIT_US: u64 = 1_000_000;
@@ -122,8 +126,8 @@ impl Probes {
     }
 }
 
-/// The working voters on the side of a partition where they are a quorum. A side counts only if no message enters or leaves it:
-/// with a bridge, another majority may have the leader.
+/// The working voters on the side of a partition where they are a quorum. A side counts only if no
+/// message enters or leaves it: with a bridge, another majority may have the leader.
 fn connected_majority(injector: &Injector) -> BTreeSet<ProcessId> {
     let Injector { world, quorums, .. } = injector;
     let working = injector.working();

@@ -74,7 +74,8 @@ const REMAINS: [&[&str]; 8] = [
     &[IDENTITY, STATE],
     &[LOG, STATE],
 ];
-/// More entries than a new leader writes by itself, so that a truncated log ends before its former end.
+/// More entries than a new leader writes by itself, so that a truncated log ends before its former
+/// end.
 const WRITES: u64 = 8;
 
 /// One machine or several, in random order.
@@ -192,7 +193,8 @@ fn note_command(injector: &mut Injector) {
     injector.commands_end_us = injector.world.now_us() + (COMMAND_LIMIT.as_secs() + 1) * 1_000_000;
 }
 
-/// A burst of writes at each member that takes itself for the leader. They are all that a quiet store gets.
+/// A burst of writes at each member that takes itself for the leader. They are all that a quiet
+/// store gets.
 fn writes(injector: &mut Injector, rng: &mut Rng, _: u64) {
     let world = &injector.world;
     let stores = world.ids().into_iter().filter_map(|id| world.cluster.get(id));

@@ -1,4 +1,5 @@
-//! The injector: it knows which disks are sound, and applies only the faults that the fault model covers.
+//! The injector: it knows which disks are sound, and applies only the faults that the fault model
+//! covers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +15,14 @@ use crate::real::world::World;
 
 /// The file in a data directory that names its member.
 pub(super) const IDENTITY: &str = "identity";
-/// A restored member reaches its witness this long after its start at the latest. With a fast clock and a connection that has
-/// to time out first, that is within the promised second.
+/// A restored member reaches its witness this long after its start at the latest. With a fast clock
+/// and a connection that has to time out first, that is within the promised second.
 const WITNESS_SILENT_US: u64 = 300_000;
-/// A witness may fail when the restored member has run this long: well past a slow start and that second.
+/// A witness may fail when the restored member has run this long: well past a slow start and that
+/// second.
 const WITNESS_NEEDED_US: u64 = 6_000_000;
-/// A damaged member that keeps its id is sound when it has been up to date for this long: two consistency checks.
+/// A damaged member that keeps its id is sound when it has been up to date for this long: two
+/// consistency checks.
 const REPAIRED_AFTER_US: u64 = 2_000_000;
 
 /// What the schedule waits for. Faults neither begin nor end meanwhile.
@@ -195,7 +198,8 @@ impl Injector {
         self.protect_witnesses();
     }
 
-    /// Deletes all but these entries of a data directory, if a founder keeps a trace of the cluster.
+    /// Deletes all but these entries of a data directory, if a founder keeps a trace of the
+    /// cluster.
     pub(super) fn delete(&mut self, id: u64, kept: &[&'static str], rng: &mut Rng, length_us: u64) {
         let keeps_trace = |machine: &Machine| match machine.id == id {
             true => kept.contains(&IDENTITY) || kept.contains(&LOG),
@@ -258,8 +262,9 @@ impl Injector {
         self.losses.entry(id).and_modify(|loss| loss.lowest_id = copy.member);
     }
 
-    /// The only founder loses every trace of the others: its disk is emptied, or its whole machine is restored to the time before
-    /// they joined. Only their calls can tell it so, and therefore nothing else fails until it has rejoined.
+    /// The only founder loses every trace of the others: its disk is emptied, or its whole machine
+    /// is restored to the time before they joined. Only their calls can tell it so, and therefore
+    /// nothing else fails until it has rejoined.
     pub(super) fn reset_only_founder(&mut self, rng: &mut Rng) {
         let Some(copy) = self.solitary_copy.clone() else { return };
         if !self.is_calm() || !self.may_lose(1) || !self.has_quorum_without(&[1]) {

@@ -1,7 +1,9 @@
-//! Worlds in which disks are emptied, partly deleted, restored and filled, beside crashes, partitions and membership changes.
+//! Worlds in which disks are emptied, partly deleted, restored and filled, beside crashes,
+//! partitions and membership changes.
 //!
-//! No consensus survives every such history. The [`schedule`] draws freely, and the injector skips each fault that would leave the
-//! fault model of `docs/internals/faults.md`. So every finding is a broken promise.
+//! No consensus survives every such history. The [`schedule`] draws freely, and the injector skips
+//! each fault that would leave the fault model of `docs/internals/faults.md`. So every finding is a
+//! broken promise.
 
 mod availability;
 mod disk_copy;

@@ -1,4 +1,5 @@
-//! Quorums as the disks record them, and the checks that need nothing else: one founding, and no commit without a majority.
+//! Quorums as the disks record them, and the checks that need nothing else: one founding, and no
+//! commit without a majority.
 
 use std::collections::BTreeSet;
 
@@ -67,7 +68,8 @@ impl Quorums {
         }
     }
 
-    /// The committed voters, and those of each later entry in any log. Any of them may be the ones that elect the next leader.
+    /// The committed voters, and those of each later entry in any log. Any of them may be the ones
+    /// that elect the next leader.
     fn possible_voters(&self, world: &World) -> BTreeSet<Voters> {
         let mut possible = BTreeSet::from([self.voters.clone()]);
         for machine in machines(world) {
@@ -93,7 +95,8 @@ impl Quorums {
         self.possible_voters(world).iter().flatten().all(|set| set.contains(&member))
     }
 
-    /// These members are about to be without their logs. If no quorum is left, no new entry may be committed.
+    /// These members are about to be without their logs. If no quorum is left, no new entry may be
+    /// committed.
     pub(super) fn note_lost_logs(&mut self, world: &World, lost: &BTreeSet<u64>) {
         let has_quorum = self
             .possible_voters(world)

@@ -1,6 +1,8 @@
-//! The schedule of a world that loses disks: phases that follow each other without a pause, each with several faults at once.
+//! The schedule of a world that loses disks: phases that follow each other without a pause, each
+//! with several faults at once.
 //!
-//! Each world draws from its own subset of the faults, so that long chains of a few kinds are likely (swarm testing).
+//! Each world draws from its own subset of the faults, so that long chains of a few kinds are
+//! likely (swarm testing).
 
 use super::faults;
 use crate::common::fault::ScheduledFault;
@@ -14,7 +16,8 @@ const PROCESSES: &[&str] =
     &["crash one", "crash one", "crash the leader", "crash all", "pause the followers"];
 const MEMBERS: &[&str] = &["replace", "replace", "join", "membership", "transfer"];
 
-/// Subsets whose faults interact most, which half of the worlds take: names, and in how many of a thousand phases one of them happens.
+/// Subsets whose faults interact most, which half of the worlds take: names, and in how many of a
+/// thousand phases one of them happens.
 const THEMES: &[&[(&[&str], u64)]] = &[
     &[
         (&["crash all"], 800),
@@ -83,7 +86,8 @@ impl Schedule<'_> {
         self.now_us += 2_000;
     }
 
-    /// Most clusters get time to form, and their members to become witnesses. The others meet faults while they are founded.
+    /// Most clusters get time to form, and their members to become witnesses. The others meet
+    /// faults while they are founded.
     fn begin(&mut self, founders: u64) {
         if self.rng.permille(600) {
             self.add("slow starts", 0, 0);

@@ -1,13 +1,16 @@
-//! Witnesses: the running processes that are certain to know how much of its log another member has stored.
+//! Witnesses: the running processes that are certain to know how much of its log another member has
+//! stored.
 //!
-//! They are derived from outside, by how long members have been in touch with one leader. So a member that forgets is found out.
+//! They are derived from outside, by how long members have been in touch with one leader. So a
+//! member that forgets is found out.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::common::tasks::ProcessId;
 use crate::real::world::World;
 
-/// The leader has a member's acknowledgement within this time, also over a connection that must be opened again.
+/// The leader has a member's acknowledgement within this time, also over a connection that must be
+/// opened again.
 const LEADER_KNOWS_US: u64 = 700_000;
 /// The others have had a consistency check since then, also in a store without writes.
 const ALL_KNOW_US: u64 = 2_000_000;
@@ -29,7 +32,8 @@ pub(super) fn are_linked(world: &World, a: u64, b: u64) -> bool {
 }
 
 impl Witnesses {
-    /// Takes a sample. `working` has the member id of each sound machine that runs without a fault of its own.
+    /// Takes a sample. `working` has the member id of each sound machine that runs without a fault
+    /// of its own.
     pub(super) fn observe(&mut self, world: &World, working: &BTreeMap<u64, u64>) {
         let leader = world.leader().filter(|leader| working.contains_key(leader));
         let Some((leader, led)) = leader.and_then(|id| Some((id, world.status(id)?))) else {

@@ -1,4 +1,5 @@
-//! A real world that loses disks: runs the schedule and the checks, and does what a master's supervisor and its operator do.
+//! A real world that loses disks: runs the schedule and the checks, and does what a master's
+//! supervisor and its operator do.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +20,8 @@ use crate::simulation::SimulatedWorld;
 const SAMPLE_US: u64 = 100_000;
 /// The interval between copies of the disks: each phase of the schedule has some.
 const COPY_US: u64 = 500_000;
-/// Longer than a member waits for a silent witness. By then a cluster has done what it will do by itself.
+/// Longer than a member waits for a silent witness. By then a cluster has done what it will do by
+/// itself.
 const SETTLE_US: u64 = 14_000_000;
 /// How long the only founder may take to rejoin: as long as a whole cluster has to recover.
 const REJOIN_LIMIT_US: u64 = 30_000_000;
@@ -152,7 +154,8 @@ impl SimulatedWorld for DiskLossWorld {
         injector.down_until_us.clear();
         faults::make_room(injector);
 
-        // All members that a founder knows may be gone. Then its operator gives it the current addresses.
+        // All members that a founder knows may be gone. Then its operator gives it the current
+        // addresses.
         let sound: BTreeSet<u64> = injector.sound().into_keys().collect();
         let founders = injector.world.settings.members;
         for id in injector.world.ids() {
@@ -168,7 +171,8 @@ impl SimulatedWorld for DiskLossWorld {
         injector.world.heal();
     }
 
-    /// A cluster that has lost its majority does not recover. It is watched for a while, because it must do no harm either.
+    /// A cluster that has lost its majority does not recover. It is watched for a while, because it
+    /// must do no harm either.
     fn has_recovered(&self) -> bool {
         let world = &self.injector.world;
         if self.injector.has_lost_data && !self.injector.has_quorum_without(&[]) {

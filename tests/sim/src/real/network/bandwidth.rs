@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-/// Bodies travel in parts of this size, as HTTP/2's frames do, so that a receiver sees a large message make progress.
+/// Bodies travel in parts of this size, as HTTP/2's frames do, so that a receiver sees a large
+/// message make progress.
 pub(super) const PART_BYTES: usize = 16 << 10;
 /// Linux's initial congestion window: ten packets.
 const INITIAL_WINDOW_BYTES: u64 = 14_600;
-/// A link buffers this much. The rest of a large message waits at its sender, where it delays no other connection.
+/// A link buffers this much. The rest of a large message waits at its sender, where it delays no
+/// other connection.
 const QUEUE_US: u64 = 20_000;
 
 /// The sender, the receiver, and the number of a connection between them.

@@ -1,9 +1,9 @@
-//! The network between members. It carries the calls of the peer protocol as connections do: each call is a stream of
-//! frames.
+//! The network between members. It carries the calls of the peer protocol as connections do: each
+//! call is a stream of frames.
 //!
-//! A frame that is lost on a connection is sent again: it arrives late and delays those behind it. When a connection
-//! breaks, neither side knows what has arrived. Calls may be duplicated where the protocol tolerates it, and overtake
-//! each other.
+//! A frame that is lost on a connection is sent again: it arrives late and delays those behind it.
+//! When a connection breaks, neither side knows what has arrived. Calls may be duplicated where the
+//! protocol tolerates it, and overtake each other.
 
 mod bandwidth;
 mod body;
@@ -257,7 +257,8 @@ impl Network {
         }
     }
 
-    /// Whether a machine refuses connections because nothing listens, and how long that answer takes, microseconds.
+    /// Whether a machine refuses connections because nothing listens, and how long that answer
+    /// takes, microseconds.
     pub fn is_refused(&self, from: u64, to: u64) -> (bool, u64) {
         let mut connections = self.lock();
         let cut =
@@ -512,7 +513,8 @@ impl Connections {
         }
     }
 
-    /// TCP's fast retransmission: a packet that arrives reveals the lost ones before it, which follow a round trip later, at `by_us`.
+    /// TCP's fast retransmission: a packet that arrives reveals the lost ones before it, which
+    /// follow a round trip later, at `by_us`.
     fn retransmit(&mut self, sequence: (u64, u64, u64), by_us: u64) {
         let Some(keys) = self.under_way.get_mut(&sequence) else { return };
         keys.retain(|key| self.queue.contains_key(key));

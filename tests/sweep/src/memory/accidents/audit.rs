@@ -17,7 +17,8 @@ use crate::memory::masters::Variables;
 const NAMESPACE: &str = "audited";
 /// A large dashboard. An event has it twice: in the request and in the response.
 const VALUE_BYTES: usize = 300_000;
-/// The sink fails its calls this often, as the master's timeout would. The master then takes a batch from a full buffer.
+/// The sink fails its calls this often, as the master's timeout would. The master then takes a
+/// batch from a full buffer.
 const TIMEOUTS: usize = 3;
 /// Three times the master's buffer of events, which leaves room for a batch and for fragmentation.
 const GROWTH_MIB_MAX: u64 = 96;

@@ -1,4 +1,5 @@
-//! Many healthy clients that look like a leak: each has a connection and one idle watch. They fit in memory, so none may be closed.
+//! Many healthy clients that look like a leak: each has a connection and one idle watch. They fit
+//! in memory, so none may be closed.
 
 use anyhow::{Context, Result};
 

@@ -1,4 +1,5 @@
-//! A large healthy client, which uses etcd's API as kube-apiserver does. It holds more than any other client, and must be served whole.
+//! A large healthy client, which uses etcd's API as kube-apiserver does. It holds more than any
+//! other client, and must be served whole.
 
 use anyhow::{Context, Result, ensure};
 use api_proto::etcd::etcdserverpb::{RangeResponse, WatchCreateRequest, WatchResponse};
@@ -44,7 +45,8 @@ pub(super) async fn fill_half_of_store(masters: &Masters, clients: &Clients<'_>)
     Ok(())
 }
 
-/// On one connection, the client lists all resources at once. Then it watches and rewrites them, while it lists all keys in one call.
+/// On one connection, the client lists all resources at once. Then it watches and rewrites them,
+/// while it lists all keys in one call.
 pub(super) async fn list_watch_and_write(target: &Target<'_>) -> Result<()> {
     let count = keys_per_resource(target.masters).await?;
     let client = target.dial(User::Admin, Api::Etcd).await?;

@@ -1,7 +1,7 @@
 //! Leaks: a client opens watches, streams or connections, and never closes them.
 //!
-//! A leak continues until it would have filled the master's memory, or the master keeps refusing it. The master may refuse, delay or
-//! disconnect the leaker in any way.
+//! A leak continues until it would have filled the master's memory, or the master keeps refusing
+//! it. The master may refuse, delay or disconnect the leaker in any way.
 
 use std::time::{Duration, Instant};
 
@@ -21,17 +21,20 @@ use crate::memory::call::Call;
 use crate::memory::clients::User;
 use crate::memory::stream::Stream;
 
-/// Less than a master needs for each, so that a leak of the memory divided by these exceeds the free memory.
+/// Less than a master needs for each, so that a leak of the memory divided by these exceeds the
+/// free memory.
 const WATCH_BYTES_MIN: usize = 400;
 const STREAM_BYTES_MIN: usize = 6_000;
 const CONNECTION_BYTES_MIN: usize = 25_000;
 /// Linux has 28,000 ephemeral ports by default.
 const CONNECTIONS_MAX: usize = 25_000;
-/// Below the API port's limit of 1,000, at which clients open another connection. etcd's port has no limit.
+/// Below the API port's limit of 1,000, at which clients open another connection. etcd's port has
+/// no limit.
 const STREAMS_PER_CONNECTION: usize = 900;
 /// Attempts in flight. They fit into the queues of flow control and of a listening socket.
 const BATCH: usize = 50;
-/// The leaker gives up after this many failed attempts, which show that it cannot get past a refusal by retrying.
+/// The leaker gives up after this many failed attempts, which show that it cannot get past a
+/// refusal by retrying.
 const REFUSALS_MAX: usize = 10 * BATCH;
 /// The master may let a leaker wait. An attempt that takes this long counts as refused.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(10);

@@ -1,6 +1,7 @@
 //! Accidents: one client or webhook misbehaves at one master, while bystanders work there.
 //!
-//! The accidents of a round share a cluster whose store is half full. After a failure, the remaining ones get a new cluster.
+//! The accidents of a round share a cluster whose store is half full. After a failure, the
+//! remaining ones get a new cluster.
 
 mod audit;
 mod fleet;

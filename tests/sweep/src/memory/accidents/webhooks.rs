@@ -27,7 +27,8 @@ const CUSTOM_OBJECT_BYTES: usize = 20_000;
 /// About the first backoff of an informer.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// An operator sends large writes at once. Its own webhook reads a ConfigMap for each, and all must be served.
+/// An operator sends large writes at once. Its own webhook reads a ConfigMap for each, and all must
+/// be served.
 pub(super) async fn read_during_admission(target: &Target<'_>) -> Result<()> {
     let namespace = "reading-webhook";
     target
@@ -139,7 +140,8 @@ fn client_config(server: &WebhookServer) -> Value {
     json!({"url": server.url.as_str(), "caBundle": server.ca_bundle.as_str()})
 }
 
-/// All clients repeat a call that needs the hung webhook, whatever its outcome, while the bystanders are observed.
+/// All clients repeat a call that needs the hung webhook, whatever its outcome, while the
+/// bystanders are observed.
 async fn keep_calling(target: &Target<'_>, server: &WebhookServer, call: &Call) -> Result<()> {
     let mut callers = JoinSet::<()>::new();
     for client in 0..target.options.clients {

@@ -91,7 +91,8 @@ impl HeaderBlock {
         Some(Self { stream, ends_stream: first.flags & END_STREAM != 0, headers })
     }
 
-    /// Its frames with the target in a header behind all others; `None` when the target is short, or cannot be moved.
+    /// Its frames with the target in a header behind all others; `None` when the target is short,
+    /// or cannot be moved.
     fn shortened(&self) -> Option<Vec<u8>> {
         let mut at = 0;
         let path = loop {
@@ -101,7 +102,8 @@ impl HeaderBlock {
             }
             at = field.place.end;
         };
-        // A field in the dynamic table stays: moved, it would enter the tables of client and server in another order.
+        // A field in the dynamic table stays: moved, it would enter the tables of client and server
+        // in another order.
         if path.value.place.len() < SHORT_BYTES || path.is_remembered {
             return None;
         }

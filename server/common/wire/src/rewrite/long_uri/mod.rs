@@ -1,9 +1,10 @@
-//! The long URI rewrite: requests with a URL of more than 64 KiB. A list with thousands of names in its selector has one, and
-//! kube-apiserver takes up to 1 MiB.
+//! The long URI rewrite: requests with a URL of more than 64 KiB. A list with thousands of names in
+//! its selector has one, and kube-apiserver takes up to 1 MiB.
 //!
-//! A URI of the `http` crate holds 64 KiB, so hyper would refuse such a request. [`LongUriRewriter`] moves a target that is too long
-//! into a header of its own, and leaves `/` in its place. [`restore`] gives the request its path again, and returns its
-//! query. The header's name is drawn at the start of the process, so that no client can send it.
+//! A URI of the `http` crate holds 64 KiB, so hyper would refuse such a request.
+//! [`LongUriRewriter`] moves a target that is too long into a header of its own, and leaves `/` in
+//! its place. [`restore`] gives the request its path again, and returns its query. The header's
+//! name is drawn at the start of the process, so that no client can send it.
 //!
 //! What is not HTTP is passed on as it is: hyper refuses it.
 
@@ -223,7 +224,8 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for LongUriRewriter<S> {
     }
 }
 
-/// Gives a request its path again, if its target was put aside. Returns the query, for which the URI has no room.
+/// Gives a request its path again, if its target was put aside. Returns the query, for which the
+/// URI has no room.
 pub fn restore<B>(request: &mut Request<B>) -> Option<String> {
     let target = request.headers_mut().remove(&*HEADER)?;
     let target = String::from_utf8_lossy(target.as_bytes());

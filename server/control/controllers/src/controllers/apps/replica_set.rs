@@ -149,7 +149,8 @@ impl EventBudget {
     }
 }
 
-/// The conditions of a set, if ReplicaFailure comes or goes. Its first message stays: each attempt names another pod.
+/// The conditions of a set, if ReplicaFailure comes or goes. Its first message stays: each attempt
+/// names another pod.
 fn failure_conditions(
     set: &ReplicaSet,
     is_scaling: bool,
@@ -175,7 +176,8 @@ fn failure_conditions(
     }
 }
 
-/// The active pods on each node of all sets that share this set's controller. A set without one has no related pods.
+/// The active pods on each node of all sets that share this set's controller. A set without one has
+/// no related pods.
 fn related_pods_by_node<'a>(
     view: &'a View,
     kind: &'static Kind,
@@ -193,7 +195,8 @@ fn related_pods_by_node<'a>(
     counts
 }
 
-/// The order in which pods go (`ActivePodsWithRanks`): what does the least first, and where there are most related pods.
+/// The order in which pods go (`ActivePodsWithRanks`): what does the least first, and where there
+/// are most related pods.
 fn rank(view: &View, pods: &mut [&Pod], related: &BTreeMap<&str, usize>) {
     pods.sort_by_cached_key(|pod| {
         (

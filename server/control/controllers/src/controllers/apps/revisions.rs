@@ -1,5 +1,5 @@
-//! ControllerRevisions: the templates that a StatefulSet or a DaemonSet has had. Pods say by a label which one they were made of;
-//! `kubectl rollout undo` lays an earlier one over the object.
+//! ControllerRevisions: the templates that a StatefulSet or a DaemonSet has had. Pods say by a
+//! label which one they were made of; `kubectl rollout undo` lays an earlier one over the object.
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ use crate::{Intent, Key, Plan, View};
 /// The label of a pod that names the revision it was made of.
 pub(super) const POD_LABEL: &str = "controller-revision-hash";
 
-/// Characters of a workload's name in the names of its revisions: with the hash they are a DNS subdomain.
+/// Characters of a workload's name in the names of its revisions: with the hash they are a DNS
+/// subdomain.
 const PREFIX_MAX: usize = 223;
 
 /// The directive of a strategic merge patch by which a revision's template replaces the workload's.
@@ -100,8 +101,9 @@ impl History {
     }
 }
 
-/// The revisions of a workload. When the one in force is still to be written, that is planned, and there is nothing to decide
-/// on before it is done. Revisions are labelled with the hash of their template under `hash_label`.
+/// The revisions of a workload. When the one in force is still to be written, that is planned, and
+/// there is nothing to decide on before it is done. Revisions are labelled with the hash of their
+/// template under `hash_label`.
 pub(super) fn history<K: Revisioned>(
     view: &View,
     workload: &Workload<'_, K>,
@@ -161,8 +163,8 @@ fn drop_null_creation_times(value: &mut Value) {
     }
 }
 
-/// Whether a revision differs from the workload's template only in what is filled in by default: a build that fills in more than
-/// the one that wrote the revision is no reason to replace pods.
+/// Whether a revision differs from the workload's template only in what is filled in by default: a
+/// build that fills in more than the one that wrote the revision is no reason to replace pods.
 fn is_same_by_default<K: Revisioned>(workload: &Workload<'_, K>, revision: &Revision) -> bool {
     let mut restored = workload.body.clone();
     restored.set_template(&revision.template::<K>());
@@ -189,7 +191,8 @@ fn create<K: Revisioned>(
     let mut patch = K::default();
     patch.set_template(&template);
     let mut data = patch.into_json();
-    // kubectl compares it, byte by byte, with what it makes of the workload: a map that Go has written.
+    // kubectl compares it, byte by byte, with what it makes of the workload: a map that Go has
+    // written.
     data.sort_all_objects();
     let collisions =
         K::Status::of(workload.json_at(K::STATUS_FIELD)).get(K::COLLISION_COUNT).unwrap_or(0);

@@ -1,5 +1,5 @@
-//! The bootstrap signer: signs the kubeconfig in `kube-public/cluster-info` with each bootstrap token, so that a joining node
-//! can trust it.
+//! The bootstrap signer: signs the kubeconfig in `kube-public/cluster-info` with each bootstrap
+//! token, so that a joining node can trust it.
 
 use api_kinds::core::config_map::CONFIG_MAP;
 use api_types::core::ConfigMap;

@@ -1,4 +1,5 @@
-//! The controllers of access control: aggregated roles, tokens in Secrets, bootstrap tokens, FlowSchemas.
+//! The controllers of access control: aggregated roles, tokens in Secrets, bootstrap tokens,
+//! FlowSchemas.
 
 pub(super) mod bootstrap_signer;
 mod bootstrap_token;

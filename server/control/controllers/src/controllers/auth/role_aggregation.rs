@@ -1,4 +1,5 @@
-//! Role aggregation: a ClusterRole with an `aggregationRule` has the rules of those that it selects.
+//! Role aggregation: a ClusterRole with an `aggregationRule` has the rules of those that it
+//! selects.
 //!
 //! All roles share one key and are not cached: they change rarely, and in bursts.
 

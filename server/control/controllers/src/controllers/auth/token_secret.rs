@@ -1,4 +1,5 @@
-//! Token Secrets: one of the type `kubernetes.io/service-account-token` gets a token of its account, and ends with that.
+//! Token Secrets: one of the type `kubernetes.io/service-account-token` gets a token of its
+//! account, and ends with that.
 
 use api_kinds::core::secret::SECRET;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;

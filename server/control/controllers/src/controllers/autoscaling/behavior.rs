@@ -98,7 +98,8 @@ impl<'a> Behavior<'a> {
         1.0 - of(self.down)..=1.0 + of(self.up)
     }
 
-    /// Records a recommendation, and moves the size only as far as all recommendations in the window agree.
+    /// Records a recommendation, and moves the size only as far as all recommendations in the
+    /// window agree.
     pub(super) fn stabilize(
         &self,
         history: &mut History,
@@ -127,7 +128,8 @@ impl<'a> Behavior<'a> {
         wanted: i64,
         now_us: i64,
     ) -> (i64, Explanation) {
-        // Without policies a workload may double, or grow to 4, in one cycle, and shrink at any rate.
+        // Without policies a workload may double, or grow to 4, in one cycle, and shrink at any
+        // rate.
         let most = allowance(self.up, 1, history, current, now_us)
             .map_or((current * 2).max(4), |step| current + step);
         let fewest =
@@ -142,7 +144,8 @@ impl<'a> Behavior<'a> {
     }
 }
 
-/// How many replicas the policies allow to add (`sign` 1) or remove (-1) at this moment; `None` without policies.
+/// How many replicas the policies allow to add (`sign` 1) or remove (-1) at this moment; `None`
+/// without policies.
 fn allowance(
     rules: &HPAScalingRules,
     sign: i64,

@@ -37,7 +37,8 @@ impl<'a> Metric<'a> {
         }
     }
 
-    /// The resource that it measures, empty for other metrics, and the container if it measures only one.
+    /// The resource that it measures, empty for other metrics, and the container if it measures
+    /// only one.
     pub(super) fn resource(self) -> (&'a str, Option<&'a str>) {
         match self {
             Self::Resource(source) => (source.name(), None),

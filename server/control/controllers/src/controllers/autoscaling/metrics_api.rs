@@ -86,7 +86,8 @@ pub(super) fn path(
     })
 }
 
-/// The version of the custom metrics API that an adapter has registered. Both have the same paths, and the fields that are read.
+/// The version of the custom metrics API that an adapter has registered. Both have the same paths,
+/// and the fields that are read.
 fn custom_version(view: &View) -> &'static str {
     let is_registered = |version| {
         view.read::<APIService>(&Key::new("", format!("{version}.custom.metrics.k8s.io"))).is_some()
@@ -156,7 +157,8 @@ pub(super) fn has_items(list: &Value) -> bool {
     valid_items::<IgnoredAny>(list).next().is_some()
 }
 
-/// The usage of a resource in a PodMetricsList: of one container, or of all. A pod with a gap has no sample.
+/// The usage of a resource in a PodMetricsList: of one container, or of all. A pod with a gap has
+/// no sample.
 pub(super) fn resource_samples<'a>(
     list: &'a Value,
     resource: &str,

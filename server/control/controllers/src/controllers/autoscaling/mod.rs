@@ -1,8 +1,8 @@
 //! The HorizontalPodAutoscaler controller.
 //!
-//! A cycle takes two reconciliations: the first plans the reads of the metrics APIs, the second decides on their answers.
-//! The history for stabilization and rate limits is kept in memory, as in Kubernetes: a new leader begins it with the
-//! current size, and so shrinks nothing for one window.
+//! A cycle takes two reconciliations: the first plans the reads of the metrics APIs, the second
+//! decides on their answers. The history for stabilization and rate limits is kept in memory, as in
+//! Kubernetes: a new leader begins it with the current size, and so shrinks nothing for one window.
 
 mod behavior;
 mod metric;
@@ -39,7 +39,8 @@ pub(crate) static CONTROLLER: Controller = Controller::new(
 /// Between two cycles (`--horizontal-pod-autoscaler-sync-period`).
 const PERIOD_US: i64 = 15_000_000;
 
-/// The most metrics of an autoscaler. Each costs a request and a pass over all its pods, in every cycle.
+/// The most metrics of an autoscaler. Each costs a request and a pass over all its pods, in every
+/// cycle.
 const METRICS_MAX: usize = 100;
 
 /// What is remembered of an autoscaler.
@@ -202,7 +203,8 @@ fn decide(
     }
 }
 
-/// The pods of the workload; `None` when it has no valid selector, or another autoscaler has some of them too.
+/// The pods of the workload; `None` when it has no valid selector, or another autoscaler has some
+/// of them too.
 fn selected_pods<'a>(
     view: &'a View,
     autoscaler: Autoscaler<'_>,
@@ -258,7 +260,8 @@ fn rival<'a>(view: &'a View, autoscaler: Autoscaler<'_>, pods: &[&Pod]) -> Optio
     })
 }
 
-/// The metric that asks for the most replicas. While another one cannot be read, the workload may grow but not shrink.
+/// The metric that asks for the most replicas. While another one cannot be read, the workload may
+/// grow but not shrink.
 fn largest_proposal(workload: &Workload<'_>, status: &mut Status<'_>) -> Option<Proposal> {
     let metrics = workload.autoscaler.spec().metrics();
     let results: Vec<Result<Proposal, String>> =

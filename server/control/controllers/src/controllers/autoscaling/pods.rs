@@ -6,9 +6,11 @@ use api_types::core::{Container, Pod, ResourceRequirements};
 
 use super::metrics_api::{Sample, milli};
 
-/// How long after its start a pod's use of the processor may be that of starting (`…-cpu-initialization-period`).
+/// How long after its start a pod's use of the processor may be that of starting
+/// (`…-cpu-initialization-period`).
 const INITIALIZATION_US: i64 = 300_000_000;
-/// A pod whose readiness last changed this soon after its start has never been ready (`…-initial-readiness-delay`).
+/// A pod whose readiness last changed this soon after its start has never been ready
+/// (`…-initial-readiness-delay`).
 const READINESS_DELAY_US: i64 = 30_000_000;
 
 /// Whether a sample of the processor shows the pod starting, and not serving.

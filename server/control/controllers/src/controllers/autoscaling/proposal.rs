@@ -1,4 +1,5 @@
-//! The number of replicas that one metric asks for: the current number times the ratio of the metric to its target.
+//! The number of replicas that one metric asks for: the current number times the ratio of the
+//! metric to its target.
 
 use std::ops::RangeInclusive;
 
@@ -132,7 +133,8 @@ impl Workload<'_> {
         (format!("{resource} {source}"), measurement)
     }
 
-    /// For a metric with a value for each pod. Pods without a usable one are assumed to argue against the change.
+    /// For a metric with a value for each pod. Pods without a usable one are assumed to argue
+    /// against the change.
     fn by_pods(&self, metric: Metric<'_>, samples: &Samples<'_>) -> Measurement {
         let target_percent = metric.target().average_utilization().map(|percent| percent as f64);
         let Loads { measured, starting, unmeasured } = self.loads(metric, samples)?;

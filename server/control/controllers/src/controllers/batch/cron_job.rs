@@ -1,7 +1,8 @@
 //! The CronJob controller: creates a Job at each time of a schedule.
 //!
-//! The name and an annotation of a Job contain its scheduled time. So there is only one Job for each time, and a new leader
-//! recognises a Job whose creation was not recorded in the CronJob's status.
+//! The name and an annotation of a Job contain its scheduled time. So there is only one Job for
+//! each time, and a new leader recognises a Job whose creation was not recorded in the CronJob's
+//! status.
 
 use api_kinds::batch::cron_job::CRON_JOB;
 use api_kinds::batch::job::JOB;
@@ -23,7 +24,8 @@ pub(crate) static CONTROLLER: Controller =
 
 /// The annotation with the scheduled time of a Job.
 const TIME: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
-/// The number of missed times from which a warning is reported, as in Kubernetes: a clock may be wrong.
+/// The number of missed times from which a warning is reported, as in Kubernetes: a clock may be
+/// wrong.
 const MISSED_MAX: i64 = 100;
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
@@ -140,7 +142,8 @@ impl<'a> Reconciliation<'a> {
         format!("{}-{}", self.cron_job.meta.name, time_us.div_euclid(60_000_000))
     }
 
-    /// Reports a condition that no write comes with, once while it lasts. `time_us` tells repeated conditions apart.
+    /// Reports a condition that no write comes with, once while it lasts. `time_us` tells repeated
+    /// conditions apart.
     fn report(&mut self, event: Intent, time_us: i64) {
         let line = format!("{time_us} {event:?}");
         let is_known =
@@ -177,7 +180,8 @@ impl<'a> Reconciliation<'a> {
         true
     }
 
-    /// Adds new Jobs to the active ones and removes finished ones. Returns the last time of success, and events.
+    /// Adds new Jobs to the active ones and removes finished ones. Returns the last time of
+    /// success, and events.
     fn update_active(&mut self, jobs: &[Child<'a>]) -> (Option<&'a str>, Vec<Intent>) {
         let mut events = Vec::new();
         let (gone, there): (Vec<_>, Vec<_>) = std::mem::take(&mut self.active)
@@ -356,8 +360,8 @@ impl<'a> Reconciliation<'a> {
     }
 }
 
-/// The last scheduled time up to now; the first one is known to be past. Searches from a point that is twice as far back in
-/// each step, because there may be years of missed times.
+/// The last scheduled time up to now; the first one is known to be past. Searches from a point that
+/// is twice as far back in each step, because there may be years of missed times.
 fn last_until(schedule: &Schedule, zone: &Zone, first_us: i64, now_us: i64) -> i64 {
     if let Schedule::Every(seconds) = schedule {
         return now_us - (now_us - first_us) % (seconds * 1_000_000);
@@ -376,7 +380,8 @@ fn last_until(schedule: &Schedule, zone: &Zone, first_us: i64, now_us: i64) -> i
     std::iter::successors(Some(first_us), |last_us| next(*last_us)).last().unwrap_or(first_us)
 }
 
-/// An estimate of the number of scheduled times in a period, from the interval between the first two, as in Kubernetes.
+/// An estimate of the number of scheduled times in a period, from the interval between the first
+/// two, as in Kubernetes.
 fn missed(schedule: &Schedule, zone: &Zone, since_us: i64, now_us: i64) -> i64 {
     let second_us = schedule
         .next_us(since_us, zone)

@@ -1,5 +1,5 @@
-//! Approves the client certificates of kubelets, for requesters who may create `certificatesigningrequests/nodeclient`, or
-//! `selfnodeclient` to renew their own.
+//! Approves the client certificates of kubelets, for requesters who may create
+//! `certificatesigningrequests/nodeclient`, or `selfnodeclient` to renew their own.
 
 use api_kinds::certificates::signer::KUBELET_CLIENT;
 use api_kinds::certificates::signing_request::CERTIFICATE_SIGNING_REQUEST;

@@ -1,4 +1,5 @@
-//! Deletes certificate requests that are settled or forgotten, after the times that Kubernetes uses.
+//! Deletes certificate requests that are settled or forgotten, after the times that Kubernetes
+//! uses.
 
 use api_kinds::certificates::pod_request::POD_CERTIFICATE_REQUEST;
 use api_kinds::certificates::signing_request::CERTIFICATE_SIGNING_REQUEST;

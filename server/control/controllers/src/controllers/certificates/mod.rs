@@ -1,4 +1,5 @@
-//! Certificate requests: those of kubelets are approved, those for the cluster's signers signed, and old ones deleted.
+//! Certificate requests: those of kubelets are approved, those for the cluster's signers signed,
+//! and old ones deleted.
 
 pub(super) mod approver;
 pub(super) mod cleaner;

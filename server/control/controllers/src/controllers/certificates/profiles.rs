@@ -5,8 +5,8 @@ use api_kinds::certificates::x509::{AlternativeName, CertificateRequest};
 use api_types::certificates::{CertificateSigningRequest, KeyUsage};
 use api_types::{ListOf, View};
 
-/// Masters trust the same authority on their peer port, and know each other by names with these beginnings.
-/// A rotation sends keys to whoever has the API's name, which a wildcard matches too.
+/// Masters trust the same authority on their peer port, and know each other by names with these
+/// beginnings. A rotation sends keys to whoever has the API's name, which a wildcard matches too.
 const RESERVED: [&str; 4] = ["trireme:", "trireme-peer", "kubernetes.default.svc", "*.default.svc"];
 
 /// The PKCS#10 request of an object, or why its signer refuses it.
@@ -60,7 +60,8 @@ fn check_kubelet(request: &CertificateRequest, is_serving: bool) -> Result<(), &
     check_alternative_names(&request.alternative_names, is_serving)
 }
 
-/// A kubelet's serving certificate names hosts and addresses, and its client certificate names nothing.
+/// A kubelet's serving certificate names hosts and addresses, and its client certificate names
+/// nothing.
 fn check_alternative_names(
     names: &[AlternativeName],
     is_serving: bool,

@@ -1,4 +1,5 @@
-//! Publishes the cluster's authority as the ClusterTrustBundle of the signer `kubernetes.io/kube-apiserver-serving`.
+//! Publishes the cluster's authority as the ClusterTrustBundle of the signer
+//! `kubernetes.io/kube-apiserver-serving`.
 
 use api_kinds::certificates::trust_bundle::CLUSTER_TRUST_BUNDLE;
 use api_kinds::certificates::x509;

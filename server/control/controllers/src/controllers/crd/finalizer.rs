@@ -58,7 +58,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         deletion: Deletion::default(),
     };
     match now.refused("delete") {
-        // The message names one of many objects. A new one each time would wake this key without its backoff.
+        // The message names one of many objects. A new one each time would wake this key without
+        // its backoff.
         Some(_) if has_reason("InstanceDeletionFailed") => {}
         Some(why) => status.set_condition(
             "Terminating",

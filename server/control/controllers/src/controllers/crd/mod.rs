@@ -1,4 +1,5 @@
-//! The life of a CustomResourceDefinition: its names, the migration of its objects, and its deletion.
+//! The life of a CustomResourceDefinition: its names, the migration of its objects, and its
+//! deletion.
 
 pub(super) mod finalizer;
 pub(super) mod naming;

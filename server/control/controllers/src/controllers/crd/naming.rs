@@ -1,4 +1,5 @@
-//! Names of custom resources: a definition gets those that no other one of its group has, and is established when it has all.
+//! Names of custom resources: a definition gets those that no other one of its group has, and is
+//! established when it has all.
 //!
 //! The key is the group, so that two definitions never get one name at the same time.
 

@@ -1,7 +1,9 @@
-//! Storage version migration (KEP-4192): every object of a resource is written again, in the current storage version.
+//! Storage version migration (KEP-4192): every object of a resource is written again, in the
+//! current storage version.
 //!
-//! An empty patch does that: the API stores an object anew when its stored form is outdated. Afterwards the definition of a custom
-//! resource lists one stored version, and the others may be removed from it.
+//! An empty patch does that: the API stores an object anew when its stored form is outdated.
+//! Afterwards the definition of a custom resource lists one stored version, and the others may be
+//! removed from it.
 
 use api_json::json;
 use api_kinds::apiextensions::{CUSTOM_RESOURCE_DEFINITION, Crd, STORAGE_MIGRATOR};
@@ -24,16 +26,19 @@ pub(crate) static CONTROLLER: Controller =
 /// Patches of one plan. Each may call a conversion webhook.
 const BATCH: usize = 100;
 
-/// Refusals of a batch after which the migration fails. With the backoff between them, a webhook has time to restart.
+/// Refusals of a batch after which the migration fails. With the backoff between them, a webhook
+/// has time to restart.
 const REFUSALS_MAX: u32 = 12;
 
-/// Each refusal delays the next batch by this much more, or the wake-up for it would cut the backoff short.
+/// Each refusal delays the next batch by this much more, or the wake-up for it would cut the
+/// backoff short.
 const RETRY_STEP_US: i64 = 1_000_000;
 
 /// How long a migration waits for a definition that is installed with it, as in Kubernetes.
 const RESOURCE_PATIENCE_US: i64 = 60_000_000;
 
-/// How far a migration is in this epoch. The next leader begins again, and skips what was written since the start.
+/// How far a migration is in this epoch. The next leader begins again, and skips what was written
+/// since the start.
 #[derive(Clone, Default)]
 struct Progress {
     /// The storage key up to which objects are migrated.
@@ -117,7 +122,8 @@ impl Migration<'_> {
             self.view.entries(kind, "").filter(|(_, entry)| is_due(entry)).take(BATCH).collect();
         match batch.last() {
             Some((_, last)) => progress.sent = last.key.to_vec(),
-            // A master that lagged may have written the earlier version after the start, or the version has changed again.
+            // A master that lagged may have written the earlier version after the start, or the
+            // version has changed again.
             None if kind.is_custom() => batch.extend(
                 self.view
                     .entries(kind, "")

@@ -1,5 +1,5 @@
-//! The controllers of dynamic resource allocation. The scheduler allocates devices; these create the claims, release them,
-//! and evict the pods of tainted devices.
+//! The controllers of dynamic resource allocation. The scheduler allocates devices; these create
+//! the claims, release them, and evict the pods of tainted devices.
 
 pub(super) mod pod_claims;
 pub(super) mod release;

@@ -1,5 +1,5 @@
-//! The ResourceClaims of a pod: created from its templates, recorded in its status, and reserved for it when it was bound
-//! without the scheduler.
+//! The ResourceClaims of a pod: created from its templates, recorded in its status, and reserved
+//! for it when it was bound without the scheduler.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,7 +47,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     }
 }
 
-/// Creates the missing claims, and records those that exist: found by their owner, so that none is created twice.
+/// Creates the missing claims, and records those that exist: found by their owner, so that none is
+/// created twice.
 fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
     let Some(stored) = view.read::<core::Pod>(&pod.meta.key()) else { return Plan::default() };
     let recorded = stored.status().resource_claim_statuses().as_slice();
@@ -102,7 +103,8 @@ fn generate(view: &View, pod: &Pod, now: &Now) -> Plan {
 /// The creation of a claim; `None` when the template does not exist.
 fn create(view: &View, pod: &Pod, name: &str, template: &str) -> Option<Intent> {
     let template = view.read::<ResourceClaimTemplate>(&Key::new(&pod.meta.namespace, template))?;
-    // A claim is released only when its pod has ended, so it must not block the pod's deletion in the foreground.
+    // A claim is released only when its pod has ended, so it must not block the pod's deletion in
+    // the foreground.
     let mut metadata = typed!(ObjectMeta {
         namespace: pod.meta.namespace,
         owner_references: [{ api_version: "v1", kind: POD.kind, name: pod.meta.name, uid: pod.meta.uid, controller: true }],

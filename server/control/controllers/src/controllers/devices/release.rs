@@ -1,4 +1,5 @@
-//! The release of ResourceClaims: pods that have ended lose their reservations, and a claim without any loses its devices.
+//! The release of ResourceClaims: pods that have ended lose their reservations, and a claim without
+//! any loses its devices.
 
 use api_kinds::resource::claim::RESOURCE_CLAIM;
 use api_types::resource::{ResourceClaim, ResourceClaimConsumerReference, ResourceClaimStatus};
@@ -11,12 +12,14 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 pub(crate) static CONTROLLER: Controller =
     Controller::new("resourceclaim-release-controller", wakes, reconcile).of(&RESOURCE_CLAIM);
 
-/// The scheduler adds it before it allocates. Allocations without it are not this controller's to clear.
+/// The scheduler adds it before it allocates. Allocations without it are not this controller's to
+/// clear.
 const FINALIZER: &str = "resource.kubernetes.io/delete-protection";
 /// The annotation of a claim that the scheduler made for a pod's extended resources.
 const EXTENDED: &str = "resource.kubernetes.io/extended-resource-claim";
 
-/// Remembered after a deallocation. At other times a finalizer without an allocation is the scheduler's first step.
+/// Remembered after a deallocation. At other times a finalizer without an allocation is the
+/// scheduler's first step.
 struct Deallocated;
 
 fn wakes(_: &View, change: &Change) -> Vec<Key> {

@@ -1,4 +1,5 @@
-//! Device taint eviction: deletes the pods whose devices have a NoExecute taint that their claims do not tolerate.
+//! Device taint eviction: deletes the pods whose devices have a NoExecute taint that their claims
+//! do not tolerate.
 
 use api_kinds::pod::POD;
 use api_kinds::resource::claim::RESOURCE_CLAIM;
@@ -56,7 +57,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     ])
 }
 
-/// When the users of a device must leave. Unlike for nodes, tolerations count from the taint's `timeAdded`.
+/// When the users of a device must leave. Unlike for nodes, tolerations count from the taint's
+/// `timeAdded`.
 fn eviction_time(view: &View, device: &DeviceRequestAllocationResult) -> Option<i64> {
     let evicting = taints::of(view, device)
         .filter(|taint| taint.effect() == Some(DeviceTaintEffect::NoExecute));

@@ -50,7 +50,8 @@ pub(super) fn of<'a>(
     published.chain(rules.map(|(_, rule)| rule.spec().taint()))
 }
 
-/// How long the claim of an allocated device tolerates a taint with the effect NoExecute; `None` for ever.
+/// How long the claim of an allocated device tolerates a taint with the effect NoExecute; `None`
+/// for ever.
 pub(super) fn limit_us(device: &DeviceRequestAllocationResult, taint: &DeviceTaint) -> Option<i64> {
     tolerated_us(
         device.tolerations().iter().map(|toleration| (toleration, toleration.toleration_seconds())),

@@ -69,7 +69,8 @@ impl Backend<'_> {
     }
 }
 
-/// The backends for each of the Service's families, the primary one first. `pods` are sorted by name.
+/// The backends for each of the Service's families, the primary one first. `pods` are sorted by
+/// name.
 pub(super) fn by_family<'a>(
     view: &'a View,
     service: Object<'a, Service>,
@@ -108,7 +109,8 @@ pub(super) fn by_family<'a>(
     types.chain(stated.is_empty().then_some(AddressType::IPv4)).map(family).collect()
 }
 
-/// Groups backends by their ports: a named target port may have another number on each pod, or be missing.
+/// Groups backends by their ports: a named target port may have another number on each pod, or be
+/// missing.
 pub(super) fn by_ports<'a, 'b>(
     service: Object<'_, Service>,
     backends: impl IntoIterator<Item = &'a Backend<'b>>,

@@ -1,5 +1,6 @@
-//! The full EndpointSlices of a Service that need no write. A reconciliation neither parses nor rebuilds them, so a change of one
-//! pod in a large Service costs its own slice, and a hash for each other pod.
+//! The full EndpointSlices of a Service that need no write. A reconciliation neither parses nor
+//! rebuilds them, so a change of one pod in a large Service costs its own slice, and a hash for
+//! each other pod.
 //!
 //! Nothing has to invalidate this memory: each use compares it with the view.
 

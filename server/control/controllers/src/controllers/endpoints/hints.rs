@@ -1,7 +1,8 @@
 //! Topology hints: which zone or node should prefer an endpoint.
 //!
-//! `spec.trafficDistribution` hints each endpoint for where it runs. The annotation `service.kubernetes.io/topology-mode: Auto`
-//! goes before it, and shares the endpoints out in proportion to the processors of each zone.
+//! `spec.trafficDistribution` hints each endpoint for where it runs. The annotation
+//! `service.kubernetes.io/topology-mode: Auto` goes before it, and shares the endpoints out in
+//! proportion to the processors of each zone.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +14,12 @@ use crate::objects::service::is_topology_aware;
 use crate::objects::{NodeExt, Object, node};
 use crate::{Intent, View};
 
-/// The load of an endpoint, relative to an even share, above which no hints are given. As in Kubernetes.
+/// The load of an endpoint, relative to an even share, above which no hints are given. As in
+/// Kubernetes.
 const OVERLOAD_MAX: f64 = 1.2;
 
-/// Sets the hints of a family's backends. In the mode Auto, returns the event that says whether there are any.
+/// Sets the hints of a family's backends. In the mode Auto, returns the event that says whether
+/// there are any.
 pub(super) fn assign<'a>(
     view: &'a View,
     service: Object<'_, Service>,
@@ -45,7 +48,8 @@ pub(super) fn assign<'a>(
     None
 }
 
-/// The zone and the millicores of a node that runs clients; `None` for masters and nodes that are not ready.
+/// The zone and the millicores of a node that runs clients; `None` for masters and nodes that are
+/// not ready.
 pub(super) fn weight(node: &Node) -> Option<(Option<&str>, i64)> {
     let roles = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
     let labels = node.metadata().labels();
@@ -83,7 +87,8 @@ fn minimum(share: f64) -> usize {
     (share / OVERLOAD_MAX).ceil() as usize
 }
 
-/// Hints each endpoint for its own zone, then lends from the zones with the largest surplus to those below their minimum.
+/// Hints each endpoint for its own zone, then lends from the zones with the largest surplus to
+/// those below their minimum.
 fn balance<'a>(view: &'a View, backends: &mut [&mut Backend<'a>]) -> Result<(), &'static str> {
     let shares = shares(view, backends.len())?;
     let mut members: BTreeMap<&str, Vec<usize>> =

@@ -1,4 +1,5 @@
-//! Mirrors Endpoints that people write for a Service without a selector to EndpointSlices, which are all that proxies read.
+//! Mirrors Endpoints that people write for a Service without a selector to EndpointSlices, which
+//! are all that proxies read.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -24,7 +25,8 @@ pub(crate) static CONTROLLER: Controller =
 
 /// What `endpointslice.kubernetes.io/managed-by` says of a mirrored slice.
 const MIRRORING: &str = "endpointslicemirroring-controller.k8s.io";
-/// Addresses of a subset that are mirrored (`--mirroring-max-endpoints-per-subset`): as many as a slice can hold.
+/// Addresses of a subset that are mirrored (`--mirroring-max-endpoints-per-subset`): as many as a
+/// slice can hold.
 const ADDRESSES_MAX: usize = 1000;
 
 /// Says `true` on Endpoints that are to be left alone.

@@ -1,4 +1,5 @@
-//! The controller of a Service's EndpointSlices and Endpoints. One selection of its pods serves both.
+//! The controller of a Service's EndpointSlices and Endpoints. One selection of its pods serves
+//! both.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +21,8 @@ static SLICES_ALONE: Controller =
 static ENDPOINTS_ALONE: Controller =
     Controller::new("endpoint-controller", wakes, reconcile_endpoints).of(&SERVICE);
 
-/// The controller that writes EndpointSlices, Endpoints or both. Kubernetes has one for each, and either can be turned off.
+/// The controller that writes EndpointSlices, Endpoints or both. Kubernetes has one for each, and
+/// either can be turned off.
 pub(crate) fn writer_of(slices: bool, endpoints: bool) -> Option<&'static Controller> {
     match (slices, endpoints) {
         (true, true) => Some(&CONTROLLER),
@@ -30,8 +32,9 @@ pub(crate) fn writer_of(slices: bool, endpoints: bool) -> Option<&'static Contro
     }
 }
 
-/// The most ports of a Service times the distinct lists of named ports among its pods: each such list can need a slice of its
-/// own with all ports. This allows the most ports that a slice can have, during a rollout of five versions.
+/// The most ports of a Service times the distinct lists of named ports among its pods: each such
+/// list can need a slice of its own with all ports. This allows the most ports that a slice can
+/// have, during a rollout of five versions.
 const SLICE_PORTS_MAX: usize = 100_000;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
@@ -132,7 +135,8 @@ fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
     if !full.is_empty() {
         plan.remember(full);
     }
-    // The garbage collector would delete a new slice of a Service that is deleted in the foreground.
+    // The garbage collector would delete a new slice of a Service that is deleted in the
+    // foreground.
     plan.drop_creations(|_| service.meta.deleting);
     plan.desired_count = i64::try_from(pods.len()).unwrap_or(i64::MAX);
     plan.intents.extend(endpoints);

@@ -1,5 +1,5 @@
-//! The EndpointSlices of a Service. An endpoint stays in its slice, so that a change of one pod rewrites one slice: every
-//! node reads each write.
+//! The EndpointSlices of a Service. An endpoint stays in its slice, so that a change of one pod
+//! rewrites one slice: every node reads each write.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,8 @@ struct Slice<'a> {
     endpoints: Vec<Endpoint>,
 }
 
-/// Plans the writes of a Service's slices, other than those in `full`. Adds the full ones that need no write to it.
+/// Plans the writes of a Service's slices, other than those in `full`. Adds the full ones that need
+/// no write to it.
 pub(super) fn reconcile(
     view: &View,
     service: Object<'_, Service>,
@@ -53,7 +54,8 @@ pub(super) fn reconcile(
             slices.push(Slice::default());
         }
         for mut slice in slices {
-            // One update is cheaper than a deletion and a creation. The family of a slice is immutable.
+            // One update is cheaper than a deletion and a creation. The family of a slice is
+            // immutable.
             let reusable =
                 spare.iter().position(|stored| stored.address_type() == Some(family.address_type));
             slice.stored = slice.stored.or_else(|| reusable.map(|at| spare.remove(at)));
@@ -76,8 +78,9 @@ pub(super) fn reconcile(
     }
 }
 
-/// Deletes a controller's slices that name a Service but have no owner. Velero restores slices like that, and proxies would
-/// use their stale addresses for good. Callers first create the replacements, so that the Service never lacks endpoints.
+/// Deletes a controller's slices that name a Service but have no owner. Velero restores slices like
+/// that, and proxies would use their stale addresses for good. Callers first create the
+/// replacements, so that the Service never lacks endpoints.
 pub(super) fn delete_orphans(view: &View, owner: &Meta, manager: &str) -> Vec<Intent> {
     // A deletion with the policy Orphan means to leave them.
     if owner.deleting {
@@ -90,7 +93,8 @@ pub(super) fn delete_orphans(view: &View, owner: &Meta, manager: &str) -> Vec<In
         .collect()
 }
 
-/// Distributes backends with equal ports over slices. Stored slices that keep an endpoint are taken from `spare`.
+/// Distributes backends with equal ports over slices. Stored slices that keep an endpoint are taken
+/// from `spare`.
 fn pack<'a>(
     address_type: AddressType,
     ports: &[EndpointPort],

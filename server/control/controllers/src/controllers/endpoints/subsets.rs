@@ -1,4 +1,5 @@
-//! The Endpoints object of a Service: the addresses of its primary family, for clients that read no EndpointSlices.
+//! The Endpoints object of a Service: the addresses of its primary family, for clients that read no
+//! EndpointSlices.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +20,8 @@ const OVER_CAPACITY: &str = "endpoints.kubernetes.io/over-capacity";
 const MANAGED_BY: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 
-/// The UID of Endpoints that a user wrote for a Service. They go with it, unlike those whose Service is yet to be created.
+/// The UID of Endpoints that a user wrote for a Service. They go with it, unlike those whose
+/// Service is yet to be created.
 struct ManualEndpoints(String);
 
 /// The plan for a Service that selects no pods.

@@ -1,9 +1,10 @@
-//! Comparison of lists whose order means nothing. Kubernetes' controllers order ports and addresses by hashes, and what they have
-//! written needs no write here.
+//! Comparison of lists whose order means nothing. Kubernetes' controllers order ports and addresses
+//! by hashes, and what they have written needs no write here.
 
 use api_types::discovery::EndpointPort;
 
-/// Whether two lists have items that are the `same`, in any order. `key` tells the items of one list apart.
+/// Whether two lists have items that are the `same`, in any order. `key` tells the items of one
+/// list apart.
 pub(super) fn same_by<'a, T, K: Ord>(
     one: &'a [T],
     other: &'a [T],

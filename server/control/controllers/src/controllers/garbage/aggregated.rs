@@ -1,7 +1,8 @@
 //! Garbage collection for the objects of aggregated APIs, and for the stored objects that they own.
 //!
-//! Each API group has its own key, so a slow server delays no other. A pass lists the group into the view's cache, asks for the
-//! owners that the lists lack, and collects. Lists may be filtered or stale: only a 404 or another UID proves that an owner is gone.
+//! Each API group has its own key, so a slow server delays no other. A pass lists the group into
+//! the view's cache, asks for the owners that the lists lack, and collects. Lists may be filtered
+//! or stale: only a 404 or another UID proves that an owner is gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -29,7 +30,8 @@ const PERIOD_US: i64 = 10_000_000;
 const BUSY_PERIOD_US: i64 = 1_000_000;
 /// A deletion does not wait for a group whose lists take longer: a user would notice the delay.
 const RESPONSIVE_US: i64 = 2_000_000;
-/// The most owners that one pass asks for. It bounds the load on a server whose lists hide everything.
+/// The most owners that one pass asks for. It bounds the load on a server whose lists hide
+/// everything.
 const LOOKUPS_MAX: usize = 256;
 
 /// What a group's next reconciliation does. Times are by the steady clock.

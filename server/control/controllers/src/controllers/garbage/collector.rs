@@ -1,5 +1,5 @@
-//! The garbage collector: what has lost all its owners goes, what has lost some forgets them, and what is deleted in the
-//! foreground waits for what it owns.
+//! The garbage collector: what has lost all its owners goes, what has lost some forgets them, and
+//! what is deleted in the foreground waits for what it owns.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +17,14 @@ use crate::{Change, Controller, Deletion, Intent, Key, Now, Plan, Target, View};
 pub(crate) static CONTROLLER: Controller =
     Controller::new("generic-garbage-collector", wakes, reconcile);
 
-/// How often an object is looked at whose owner is of an unknown kind: its definition may be created later.
+/// How often an object is looked at whose owner is of an unknown kind: its definition may be
+/// created later.
 const UNKNOWN_OWNER_RETRY_US: i64 = 30_000_000;
-/// How often an owner looks whether its dependents in aggregated APIs are gone: as often as the cache can change.
+/// How often an owner looks whether its dependents in aggregated APIs are gone: as often as the
+/// cache can change.
 const AGGREGATED_RETRY_US: i64 = 1_000_000;
-/// How long a deletion waits for new lists of aggregated APIs: the pause between two lists, and a quick one.
+/// How long a deletion waits for new lists of aggregated APIs: the pause between two lists, and a
+/// quick one.
 const REFRESH_WAIT_US: i64 = 3_000_000;
 /// How often it looks for them: a small list takes about this long.
 const REFRESH_POLL_US: i64 = 100_000;
@@ -43,7 +46,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if new.is_some_and(|meta| has_new_owners(meta) || (meta.deleting && meta.awaits_collector())) {
         keys.push(encode(change.kind, &change.key));
     }
-    // Its dependents lose an owner when it is gone, and go before it when it is deleted in the foreground.
+    // Its dependents lose an owner when it is gone, and go before it when it is deleted in the
+    // foreground.
     let is_lost = match (old, new) {
         (_, None) => true,
         (old, Some(new)) => {
@@ -87,7 +91,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-/// Removes the finalizer of an owner whose stored dependents are done, unless it has dependents in aggregated APIs.
+/// Removes the finalizer of an owner whose stored dependents are done, unless it has dependents in
+/// aggregated APIs.
 fn finish_deletion(view: &View, kind: &'static Kind, owner: &Meta, now: &Now) -> Plan {
     if let Some(group) = holding_group(view, owner) {
         let warning = group.failure.as_ref().map(|failure| {
@@ -157,8 +162,9 @@ impl Action {
     }
 }
 
-/// Deletes an object of which no owner is left. One that has another living owner forgets those that are gone, and those that
-/// wait for their dependents: they would wait for ever. `states` has an entry for each owner.
+/// Deletes an object of which no owner is left. One that has another living owner forgets those
+/// that are gone, and those that wait for their dependents: they would wait for ever. `states` has
+/// an entry for each owner.
 pub(super) fn collect(view: &View, meta: &Meta, states: &[OwnerState]) -> Option<Action> {
     if states.is_empty() || states.contains(&OwnerState::Unknown) {
         return None;
@@ -188,8 +194,8 @@ pub(super) fn collect(view: &View, meta: &Meta, states: &[OwnerState]) -> Option
     }))
 }
 
-/// Orphans the stored dependents of a deleted owner, or waits for them. Returns whether a finalizer of the garbage collector
-/// is left that they no longer need.
+/// Orphans the stored dependents of a deleted owner, or waits for them. Returns whether a finalizer
+/// of the garbage collector is left that they no longer need.
 pub(super) fn release_stored(view: &View, owner: &Meta, plan: &mut Plan) -> bool {
     let mut dependents = view.dependents(&owner.uid);
     if !owner.has_finalizer(ORPHAN) {
@@ -228,13 +234,14 @@ pub(super) fn without_owner(dependent: &Meta, uid: &str) -> ObjectMeta {
     typed!(ObjectMeta { uid: dependent.uid, owner_references: left })
 }
 
-/// Whether an owner has to wait for a dependent. It has not when the dependent itself waits for that owner: in such a circle
-/// nobody would ever go.
+/// Whether an owner has to wait for a dependent. It has not when the dependent itself waits for
+/// that owner: in such a circle nobody would ever go.
 fn holds(view: &View, (id, key): &ObjectRef, uid: &str) -> bool {
     view.meta(id.kind(), key).is_some_and(|meta| meta.blocks(uid) && !waits_for(view, meta, uid))
 }
 
-/// Whether an object that is deleted in the foreground waits for another, itself or by those that it waits for.
+/// Whether an object that is deleted in the foreground waits for another, itself or by those that
+/// it waits for.
 fn waits_for(view: &View, meta: &Meta, uid: &str) -> bool {
     let mut seen = BTreeSet::new();
     let mut open = vec![meta];

@@ -1,4 +1,5 @@
-//! Warns of owners that are in another namespace than what they own. The garbage collector takes such an owner for gone.
+//! Warns of owners that are in another namespace than what they own. The garbage collector takes
+//! such an owner for gone.
 
 use super::collector::{decode, encode};
 use crate::objects::Owner;
@@ -8,8 +9,8 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, Target, View};
 pub(crate) static CONTROLLER: Controller =
     Controller::new("garbage-collector-controller", wakes, reconcile);
 
-/// Only references that are new: of those that were there before the owner has been deleted, which is no mistake, and every
-/// look at one asks all namespaces.
+/// Only references that are new: of those that were there before the owner has been deleted, which
+/// is no mistake, and every look at one asks all namespaces.
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let Some(meta) = &change.new else { return Vec::new() };
     let was_there = |owner: &Owner| {

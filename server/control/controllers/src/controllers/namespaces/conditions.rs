@@ -1,4 +1,5 @@
-//! The conditions of a namespace that is being deleted: what is left of its content, and what holds that.
+//! The conditions of a namespace that is being deleted: what is left of its content, and what holds
+//! that.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +34,8 @@ struct Remainder {
     overdue: usize,
 }
 
-/// The conditions that a namespace is to have: all that it has of other types, and the five of its deletion.
+/// The conditions that a namespace is to have: all that it has of other types, and the five of its
+/// deletion.
 pub(super) fn conditions(
     view: &View,
     name: &str,

@@ -1,4 +1,5 @@
-//! A namespace that is being deleted loses its content, then itself. While it waits, its conditions say what for.
+//! A namespace that is being deleted loses its content, then itself. While it waits, its conditions
+//! say what for.
 
 use std::sync::Arc;
 
@@ -19,11 +20,12 @@ pub(crate) static CONTROLLER: Controller =
 /// Deletes planned at a time.
 const DELETES_MAX: usize = 500;
 
-/// Between two looks at all that is left, once all of it is being deleted: whatever goes wakes the namespace, and there may
-/// be very much.
+/// Between two looks at all that is left, once all of it is being deleted: whatever goes wakes the
+/// namespace, and there may be very much.
 const LOOK_EVERY_US: i64 = 1_000_000;
 
-/// Between two lists of what is left in aggregated APIs, each of which takes a request for every resource.
+/// Between two lists of what is left in aggregated APIs, each of which takes a request for every
+/// resource.
 const AGGREGATED_EVERY_US: i64 = 3_000_000;
 
 /// What this controller takes off the finalizers of a namespace's spec.
@@ -79,8 +81,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
             continue;
         }
         let Some(meta) = Meta::read_bytes(&entry.value(), entry.mod_revision) else { continue };
-        // What is going already goes by itself: pods by their nodes, others when their finalizers are done. But nothing here has
-        // to wait for dependents, or to leave any behind.
+        // What is going already goes by itself: pods by their nodes, others when their finalizers
+        // are done. But nothing here has to wait for dependents, or to leave any behind.
         if meta.deleting && !meta.awaits_collector() {
             continue;
         }
@@ -112,7 +114,8 @@ fn is_done(listing: &Listing) -> bool {
     listing.failures.is_empty() && listing.objects().next().is_none()
 }
 
-/// Deletes a namespace's objects in aggregated APIs. Returns what was left at the last look; `None` while they are being listed.
+/// Deletes a namespace's objects in aggregated APIs. Returns what was left at the last look; `None`
+/// while they are being listed.
 fn delete_aggregated(
     view: &View,
     namespace: &Namespace,

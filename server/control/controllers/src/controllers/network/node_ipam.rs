@@ -1,6 +1,7 @@
 //! Node IPAM: gives each node that runs containers a subnet of each of the pods' ranges.
 //!
-//! The Nodes themselves are the record of what is taken. All are one key, so no two plans choose at the same time.
+//! The Nodes themselves are the record of what is taken. All are one key, so no two plans choose at
+//! the same time.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +72,8 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
     plan
 }
 
-/// The search begins at a hash of the name: a Node that is deleted and registers again mostly gets the subnet that its pods have.
+/// The search begins at a hash of the name: a Node that is deleted and registers again mostly gets
+/// the subnet that its pods have.
 fn free_subnet(range: IpNet, node: &str, taken: &BTreeSet<IpNet>) -> Option<IpNet> {
     let (prefix_len, first) = (node_prefix_len(range), u128::from(xxh3_64(node.as_bytes())));
     let count = 1 << prefix_len.checked_sub(range.prefix_len())?;

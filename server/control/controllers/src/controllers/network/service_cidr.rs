@@ -1,4 +1,5 @@
-//! The ServiceCIDR controller: a deleted range stays for as long as a Service has an address that no other range holds.
+//! The ServiceCIDR controller: a deleted range stays for as long as a Service has an address that
+//! no other range holds.
 
 use api_kinds::networking::cidr::{IpNet, has_host, parse_all};
 use api_kinds::networking::ip_address::IP_ADDRESS;
@@ -14,7 +15,8 @@ pub(crate) static CONTROLLER: Controller =
     Controller::new("service-cidr-controller", wakes, reconcile).of(&SERVICE_CIDR).keeping_timers();
 
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
-/// A deleted range is looked at after this, and then so often: a master that lags may still allocate from it.
+/// A deleted range is looked at after this, and then so often: a master that lags may still
+/// allocate from it.
 const GRACE_US: i64 = 5_000_000;
 const IN_USE: &str = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
 

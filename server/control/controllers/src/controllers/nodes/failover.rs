@@ -1,7 +1,9 @@
-//! Failover of pods by self-fencing, the leader's part: deletes the pods that a silent node has certainly stopped.
+//! Failover of pods by self-fencing, the leader's part: deletes the pods that a silent node has
+//! certainly stopped.
 //!
-//! The silence is first written into the node's Lease, on the revision whose age was measured. If that write succeeds, no
-//! renewal came in between, however far the view lags. Everything else follows from the stored silence, under any leader.
+//! The silence is first written into the node's Lease, on the revision whose age was measured. If
+//! that write succeeds, no renewal came in between, however far the view lags. Everything else
+//! follows from the stored silence, under any leader.
 
 use api_kinds::core::failover::{CONDITION, CONTROLLER_NAME, Failover, RENEWED, SILENT_US, TAINT};
 use api_kinds::core::lease::LEASE;
@@ -65,8 +67,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         let stopped = pods.iter().filter(|pod| is_due(pod) && pod.1 == Fencing::Promised);
         plan.intents.extend(stopped.map(|(pod, ..)| Intent::InOrder(fail(view, pod, now))));
     } else if pods.iter().any(is_due) {
-        // First, or replacements would be bound to this node. Pods that never started go only with this write: the
-        // replacement of one that names the node would be deleted again and again.
+        // First, or replacements would be bound to this node. Pods that never started go only with
+        // this write: the replacement of one that names the node would be deleted again and again.
         taints.push(typed!(Taint { key: TAINT, effect: TaintEffect::NoSchedule }));
         let waiting = pods
             .iter()
@@ -78,8 +80,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     }
     let next_us = pods.iter().filter(|pod| !is_due(pod)).map(|pod| pod.2).min();
     if let Some((lease, next_us)) = lease.zip(next_us) {
-        // By the revision: a retried renewal may bring back an earlier `renewTime`. A pod with a shorter time begins a new
-        // count, since the node renews more often only once it knows that pod.
+        // By the revision: a retried renewal may bring back an earlier `renewTime`. A pod with a
+        // shorter time begins a new count, since the node renews more often only once it knows that
+        // pod.
         let observation = now.observe(format!("{} {next_us}", lease.meta.revision));
         plan.again_at_us = now.until(&observation, next_us - silent_us);
         plan.observation = Some(observation);
@@ -101,8 +104,9 @@ fn is_of_fencing_agent(lease: &Object<'_, Lease>) -> bool {
     marked_us.is_some() && marked_us == lease.spec().renew_time().us()
 }
 
-/// Fails a pod, which controllers that hold it by a finalizer wait for, and frees its name. The first write has the pod's
-/// revision as a precondition: a node starts a pod only after it has changed its status.
+/// Fails a pod, which controllers that hold it by a finalizer wait for, and frees its name. The
+/// first write has the pod's revision as a precondition: a node starts a pod only after it has
+/// changed its status.
 fn fail(view: &View, pod: &Pod, now: &Now) -> Vec<Intent> {
     if pod.finished() {
         return vec![force_delete(pod)];

@@ -1,5 +1,5 @@
-//! The node lifecycle controller: a node that stops renewing its Lease becomes Unknown, its taints follow its conditions,
-//! and its pods stop being ready with it.
+//! The node lifecycle controller: a node that stops renewing its Lease becomes Unknown, its taints
+//! follow its conditions, and its pods stop being ready with it.
 
 use api_kinds::core::lease::LEASE;
 use api_kinds::core::node::NODE;
@@ -18,8 +18,8 @@ use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 pub(crate) static CONTROLLER: Controller =
     Controller::new("node-lifecycle-controller", wakes, reconcile).of(&NODE).keeping_timers();
 
-/// Marks the pods of a silent node as not ready. That waits for the grace period, because operators fail a database over for it.
-/// A kubelet that reports `Ready=False` still reports its pods itself.
+/// Marks the pods of a silent node as not ready. That waits for the grace period, because operators
+/// fail a database over for it. A kubelet that reports `Ready=False` still reports its pods itself.
 pub(crate) static POD_READINESS: Controller =
     Controller::new("node-controller", pods_of_silent_node, mark_unready).of(&POD).edge_triggered();
 
@@ -28,8 +28,9 @@ pub(super) const LEASE_NAMESPACE: &str = "kube-node-lease";
 /// The conditions that the kubelet reports. Others have writers of their own.
 const OF_KUBELET: [&str; 4] = ["Ready", "MemoryPressure", "DiskPressure", "PIDPressure"];
 
-/// The last part of a grace period begins only when the store has taken a write. While disks stall or are full, no node can renew its
-/// Lease. An agent tries again twice a second, and may have to find another master.
+/// The last part of a grace period begins only when the store has taken a write. While disks stall
+/// or are full, no node can renew its Lease. An agent tries again twice a second, and may have to
+/// find another master.
 const FINAL_GRACE_US: i64 = 5_000_000;
 
 /// When, by the steady clock, the store took that write.
@@ -59,7 +60,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
         }
         return plan;
     }
-    // The first NoExecute taint is rate-limited (`zones.rs`); one that is there changes with the condition at once.
+    // The first NoExecute taint is rate-limited (`zones.rs`); one that is there changes with the
+    // condition at once.
     let current = node.spec().taints().as_slice();
     let wanted = taints::wanted(&node, current.iter().any(taints::is_eviction), now.wall_us);
     if wanted != current {
@@ -88,8 +90,8 @@ fn update_beta_labels(node: Object<'_, Node>) -> Option<Intent> {
     (!labels.is_empty()).then(|| node.patch(typed!(Node { metadata: { labels } })))
 }
 
-/// Whether a node has given no sign of life for the grace period. A status that was written for a node without an agent, and so
-/// without a Lease, stands.
+/// Whether a node has given no sign of life for the grace period. A status that was written for a
+/// node without an agent, and so without a Lease, stands.
 fn is_silent(view: &View, node: Object<'_, Node>, now: &Now, plan: &mut Plan) -> bool {
     let lease = view.body::<Lease>(&Key::new(LEASE_NAMESPACE, &node.meta.name));
     let ready = node.status().conditions().condition("Ready");
@@ -100,7 +102,8 @@ fn is_silent(view: &View, node: Object<'_, Node>, now: &Now, plan: &mut Plan) ->
     };
     let renewed = lease.and_then(|lease| lease.spec().renew_time().as_str());
     let reported = ready.and_then(|ready| ready.last_heartbeat_time().as_str());
-    // Both are stamped by the node's clock, which may be wrong, as ours may: that one of them changed is what counts.
+    // Both are stamped by the node's clock, which may be wrong, as ours may: that one of them
+    // changed is what counts.
     let observation = now.observe([renewed, reported].map(Option::unwrap_or_default).join(" "));
     let final_us = FINAL_GRACE_US.min(grace_us / 2);
     plan.again_at_us = now.until(&observation, grace_us - final_us);
@@ -164,7 +167,8 @@ fn is_past_grace_period(node: &Node) -> bool {
     node.readiness() == Some(ConditionStatus::Unknown) && !node.is_suspected()
 }
 
-/// Only when the node's readiness changes: a kubelet that reports a pod ready after that knows better.
+/// Only when the node's readiness changes: a kubelet that reports a pod ready after that knows
+/// better.
 fn pods_of_silent_node(view: &View, change: &Change) -> Vec<Key> {
     if !change.differs(is_past_grace_period) || !change.both_of().any(is_past_grace_period) {
         return Vec::new();

@@ -1,4 +1,5 @@
-//! The pod garbage collector: deletes pods whose end no kubelet will report, and finished pods when there are too many.
+//! The pod garbage collector: deletes pods whose end no kubelet will report, and finished pods when
+//! there are too many.
 
 use api_kinds::core::node::NODE;
 use api_kinds::pod::POD;
@@ -21,9 +22,11 @@ pub(crate) static FINISHED: Controller = Controller::new(
     trim_finished,
 );
 
-/// How long a Node must be missing, as in Kubernetes: one that registers late or again finds its pods still there.
+/// How long a Node must be missing, as in Kubernetes: one that registers late or again finds its
+/// pods still there.
 const QUARANTINE_US: i64 = 40_000_000;
-/// The request that deletes a pod at once marks it, then removes it. It gets this long before its master is presumed dead.
+/// The request that deletes a pod at once marks it, then removes it. It gets this long before its
+/// master is presumed dead.
 const REMOVAL_US: i64 = 5_000_000;
 /// The most finished pods that are kept (`--terminated-pod-gc-threshold`).
 const FINISHED_MAX: usize = 12_500;

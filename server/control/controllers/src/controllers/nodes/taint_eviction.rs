@@ -1,4 +1,5 @@
-//! Taint eviction: pods leave a node whose NoExecute taints they do not tolerate, or have tolerated long enough.
+//! Taint eviction: pods leave a node whose NoExecute taints they do not tolerate, or have tolerated
+//! long enough.
 
 use api_kinds::pod::POD;
 use api_types::core::{Node, Taint, TaintEffect};
@@ -50,8 +51,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
                 .map(|_| event("Cancelling deletion of")),
         );
     };
-    // From when this manager saw it there first, not from the taint's `timeAdded`: as Kubernetes counts, which no clock that
-    // jumps shortens. Another taint meanwhile does not begin it anew.
+    // From when this manager saw it there first, not from the taint's `timeAdded`: as Kubernetes
+    // counts, which no clock that jumps shortens. Another taint meanwhile does not begin it anew.
     let observation = now.observe(pod.meta.uid.clone());
     let again_at_us = now.until(&observation, limit_us);
     let mut plan = Plan { again_at_us, observation: Some(observation), ..Plan::default() };

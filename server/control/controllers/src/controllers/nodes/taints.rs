@@ -32,7 +32,8 @@ fn is_managed(taint: &Taint) -> bool {
     is_eviction(taint) || (is_known && taint.effect() == Some(NoSchedule))
 }
 
-/// The taints that a node should have, those of users included. `evicts` allows the NoExecute taint.
+/// The taints that a node should have, those of users included. `evicts` allows the NoExecute
+/// taint.
 pub(super) fn wanted(node: &Node, evicts: bool, now_us: i64) -> Vec<Taint> {
     let conditions = node.status().conditions();
     let holding = OF_CONDITIONS

@@ -1,4 +1,5 @@
-//! The TTL controller: tells kubelets how long to cache Secrets and ConfigMaps. The larger the cluster, the longer.
+//! The TTL controller: tells kubelets how long to cache Secrets and ConfigMaps. The larger the
+//! cluster, the longer.
 
 use std::ops::RangeInclusive;
 
@@ -12,7 +13,8 @@ pub(crate) static CONTROLLER: Controller =
     Controller::new("ttl-controller", wakes, reconcile).of(&NODE).edge_triggered();
 
 const TTL: &str = "node.alpha.kubernetes.io/ttl";
-/// Numbers of nodes and their seconds, as in Kubernetes. They overlap, so that a node that comes and goes changes no other.
+/// Numbers of nodes and their seconds, as in Kubernetes. They overlap, so that a node that comes
+/// and goes changes no other.
 const STEPS: [(RangeInclusive<usize>, &str); 5] = [
     (0..=100, "0"),
     (90..=500, "15"),

@@ -1,6 +1,8 @@
-//! Rate limits for evictions: nodes that are not ready get their NoExecute taint one after the other, zone by zone.
+//! Rate limits for evictions: nodes that are not ready get their NoExecute taint one after the
+//! other, zone by zone.
 //!
-//! When many nodes fall silent at once, the network is the likelier cause, and evicting their pods would do harm.
+//! When many nodes fall silent at once, the network is the likelier cause, and evicting their pods
+//! would do harm.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +36,8 @@ impl Health {
         Self { ready: count(true), unready: count(false) }
     }
 
-    /// The pause between two evictions; `None` when there are none. A zone that is down entirely is left at the normal rate.
+    /// The pause between two evictions; `None` when there are none. A zone that is down entirely is
+    /// left at the normal rate.
     fn interval_us(self, settings: &NodeSettings) -> Option<i64> {
         let size = self.ready + self.unready;
         let is_partly_down = self.ready > 0
@@ -92,7 +95,8 @@ fn reconcile(view: &View, _: &Key, now: &Now) -> Plan {
         if wait_us > 0 {
             plan.again_at(now.wall_us + wait_us);
         } else if taints::wanted(&node, false, now.wall_us) == node.spec().taints().as_slice() {
-            // Only after its other taints are written: a conflict with that write would waste the zone's turn.
+            // Only after its other taints are written: a conflict with that write would waste the
+            // zone's turn.
             plan.push(set_taints(node, taints::wanted(&node, true, now.wall_us)));
             last.insert(zone, now.steady_us);
         }

@@ -1,4 +1,5 @@
-//! The annotations by which the binder, the scheduler and provisioners hand volumes and claims to each other.
+//! The annotations by which the binder, the scheduler and provisioners hand volumes and claims to
+//! each other.
 
 /// On a claim: it has been bound, and will not be bound to another volume.
 pub(super) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";

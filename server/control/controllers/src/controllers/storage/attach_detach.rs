@@ -1,8 +1,10 @@
-//! The attach/detach controller: a VolumeAttachment for each CSI volume on each node whose pods use it.
+//! The attach/detach controller: a VolumeAttachment for each CSI volume on each node whose pods use
+//! it.
 //!
-//! The driver's external attacher does the work. The kubelet lists a volume in `status.volumesInUse` before it mounts it, and
-//! mounts only what `status.volumesAttached` lists. So a volume leaves the second list, at a revision at which it is not in
-//! the first, before it is detached.
+//! The driver's external attacher does the work. The kubelet lists a volume in
+//! `status.volumesInUse` before it mounts it, and mounts only what `status.volumesAttached` lists.
+//! So a volume leaves the second list, at a revision at which it is not in the first, before it is
+//! detached.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,9 +38,11 @@ pub(crate) static NODE_STATUS: Controller =
 
 /// The annotation with which a kubelet leaves attaching to this controller.
 const MANAGED: &str = "volumes.kubernetes.io/controller-managed-attach-detach";
-/// The annotation of a CSIDriver whose storage refuses a node's writes once the volume is detached from it.
+/// The annotation of a CSIDriver whose storage refuses a node's writes once the volume is detached
+/// from it.
 const DETACH_REVOKES_ACCESS: &str = "trireme.io/detach-revokes-access";
-/// How long a node that is not ready gets to unmount a volume (`ReconcilerMaxWaitForUnmountDuration`).
+/// How long a node that is not ready gets to unmount a volume
+/// (`ReconcilerMaxWaitForUnmountDuration`).
 const UNMOUNT_TIMEOUT_US: i64 = 360_000_000;
 
 /// Since when, by the steady clock, each node has had a volume that none of its pods uses.
@@ -90,7 +94,8 @@ impl<'a> CsiVolume<'a> {
             .any(|mode| matches!(mode, Some(ReadWriteMany | ReadOnlyMany)))
     }
 
-    /// Whether it may leave a fenced node without an unmount. That node's kernel can still write cached pages.
+    /// Whether it may leave a fenced node without an unmount. That node's kernel can still write
+    /// cached pages.
     fn follows_failover(self, view: &'a View) -> bool {
         let driver = view.find_named::<CSIDriver>(self.driver);
         driver.is_some_and(|driver| driver.annotation(DETACH_REVOKES_ACCESS) == Some("true"))
@@ -227,7 +232,8 @@ fn detach<'a>(
     }
 }
 
-/// Tells a pod why its volume is not attached. Pods of other namespaces cannot use the volume, so no foreign name leaks.
+/// Tells a pod why its volume is not attached. Pods of other namespaces cannot use the volume, so
+/// no foreign name leaks.
 fn obstacle(
     volume: CsiVolume<'_>,
     pod: &Pod,

@@ -1,7 +1,8 @@
 //! The PersistentVolume binder: finds a volume for each claim, or asks a provisioner for one.
 //!
-//! The volume's `claimRef` is written first, at the revision that was read, so that no two claims get one volume. Each later
-//! write follows from what is stored: a new leader completes a binding that the last one began.
+//! The volume's `claimRef` is written first, at the revision that was read, so that no two claims
+//! get one volume. Each later write follows from what is stored: a new leader completes a binding
+//! that the last one began.
 
 use api_kinds::equality::same;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
@@ -203,7 +204,8 @@ fn bind(volume: Volume<'_>, claim: Claim<'_>) -> Plan {
     )
 }
 
-/// Capacity and attributes are copied only when the claim becomes Bound: after that they are the resizer's to report.
+/// Capacity and attributes are copied only when the claim becomes Bound: after that they are the
+/// resizer's to report.
 fn bound_status(volume: Volume<'_>, claim: Claim<'_>) -> Option<Intent> {
     let (spec, status) = (volume.spec(), claim.status());
     let phase = PersistentVolumeClaimPhase::Bound;

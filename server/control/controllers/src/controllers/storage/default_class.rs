@@ -1,4 +1,5 @@
-//! The default StorageClass: which one it is, and the creation of `local-path` in a cluster without any class.
+//! The default StorageClass: which one it is, and the creation of `local-path` in a cluster without
+//! any class.
 
 use std::cmp::Reverse;
 
@@ -22,7 +23,8 @@ pub(super) fn find(view: &View) -> Option<&str> {
     defaults.min_by_key(|class| Reverse(class.meta.created_us)).map(|class| &*class.meta.name)
 }
 
-/// Only a node that begins to offer a folder: an administrator can delete the class in order to replace it.
+/// Only a node that begins to offer a folder: an administrator can delete the class in order to
+/// replace it.
 fn wakes(_: &View, change: &Change) -> Vec<Key> {
     let [before, after] = change
         .before_and_after::<Node>()

@@ -1,7 +1,8 @@
 //! The built-in provisioner: each volume is a folder on one node.
 //!
-//! It does no I/O. The volume names a folder that the node creates at the first mount, and an annotation on the Node
-//! tells the agent since when a volume is deleted. The agent removes the folder some time later, unless the volume is back by then.
+//! It does no I/O. The volume names a folder that the node creates at the first mount, and an
+//! annotation on the Node tells the agent since when a volume is deleted. The agent removes the
+//! folder some time later, unless the volume is back by then.
 
 use api_kinds::core::node::NODE;
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
@@ -29,16 +30,19 @@ pub(crate) static CONTROLLER: Controller =
 pub(super) const NAME: &str = local_path::PROVISIONER;
 /// Annotation of a Node: the folder in which its agent keeps volumes.
 pub(super) const NODE_FOLDER: &str = "trireme.io/local-volumes";
-/// A node that declares this feature creates the folders of `local` volumes. Others create only those of `hostPath` volumes,
-/// which get no `fsGroup`, and which backup tools skip.
+/// A node that declares this feature creates the folders of `local` volumes. Others create only
+/// those of `hostPath` volumes, which get no `fsGroup`, and which backup tools skip.
 const LOCAL_FEATURE: &str = "TriremeLocalVolumes";
 /// The folder on a node that names none, as one with a stock kubelet.
 const DEFAULT_FOLDER: &str = "/var/lib/trireme/volumes";
-/// Prefix of a Node's annotations that name the folders to remove. The value is the time of the volume's deletion.
+/// Prefix of a Node's annotations that name the folders to remove. The value is the time of the
+/// volume's deletion.
 const RELEASED: &str = "released.trireme.io/";
-/// Keeps a volume until its node has been told to remove the folder, even if a user deletes it before its claim.
+/// Keeps a volume until its node has been told to remove the folder, even if a user deletes it
+/// before its claim.
 const FINALIZER: &str = "trireme.io/local-path";
-/// How often a claim with immediate binding looks for a node while there is none: the resync of Kubernetes' binder.
+/// How often a claim with immediate binding looks for a node while there is none: the resync of
+/// Kubernetes' binder.
 const RETRY_US: i64 = 15_000_000;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
@@ -194,7 +198,8 @@ pub(super) fn mounted_claims(pod: &Pod) -> impl Iterator<Item = Key> {
     claims.flat_map(|claims| &claims.mounted).map(|name| Key::new(&pod.meta.namespace, name))
 }
 
-/// Records that a pod has run with a volume. From then on its node does not replace an absent folder with an empty one.
+/// Records that a pod has run with a volume. From then on its node does not replace an absent
+/// folder with an empty one.
 pub(super) fn mark_mounted(view: &View, volume: Volume<'_>) -> Option<Intent> {
     if !local_path::is_provisioned(&volume) || local_path::was_mounted(&volume) == Some(true) {
         return None;
@@ -210,7 +215,8 @@ pub(super) fn mark_mounted(view: &View, volume: Volume<'_>) -> Option<Intent> {
     })
 }
 
-/// Deletes a released volume, then its folder. The deletion comes first: it fails if a user has changed the policy meanwhile.
+/// Deletes a released volume, then its folder. The deletion comes first: it fails if a user has
+/// changed the policy meanwhile.
 pub(super) fn delete(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
     if !volume.meta.deleting {
         return Plan::of([Intent::delete(volume.kind, volume.meta)]);
@@ -226,7 +232,8 @@ pub(super) fn delete(view: &View, volume: Volume<'_>, now: &Now) -> Plan {
     Plan::of([Intent::InOrder(notice.into_iter().chain([release]).collect())])
 }
 
-/// Keeps the folder of a deleted volume for another: the same again, as by `trireme undo`, or one that an administrator has made.
+/// Keeps the folder of a deleted volume for another: the same again, as by `trireme undo`, or one
+/// that an administrator has made.
 pub(super) fn keep_restored(view: &View, volume: Volume<'_>) -> Option<Intent> {
     if volume.meta.deleting {
         return None;

@@ -47,7 +47,8 @@ pub(super) fn is_reserved_for(volume: Volume<'_>, claim: Claim<'_>) -> bool {
     claim_key(&volume) == Some(claim.meta.key()) && (uid.is_empty() || uid == claim.meta.uid)
 }
 
-/// Why a volume does not satisfy a claim. The class of a volume that is reserved for the claim does not matter.
+/// Why a volume does not satisfy a claim. The class of a volume that is reserved for the claim does
+/// not matter.
 pub(super) fn mismatch(volume: Volume<'_>, claim: Claim<'_>) -> Option<String> {
     if volume.meta.deleting {
         return Some(format!("the volume is marked for deletion {:?}", volume.meta.name));
@@ -96,7 +97,8 @@ pub(super) fn best_unclaimed<'a>(view: &'a View, claim: Claim<'_>) -> Option<Vol
     spread(claim, &fitting)
 }
 
-/// One of several equally good choices, by the claim's UID: claims that arrive together do not all ask for the same.
+/// One of several equally good choices, by the claim's UID: claims that arrive together do not all
+/// ask for the same.
 pub(super) fn spread<T: Copy>(claim: Claim<'_>, choices: &[T]) -> Option<T> {
     let hash = claim
         .meta

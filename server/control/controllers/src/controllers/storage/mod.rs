@@ -1,4 +1,5 @@
-//! The controllers of PersistentVolumes and their claims. `docs/operate/storage.md` describes what users see of them.
+//! The controllers of PersistentVolumes and their claims. `docs/operate/storage.md` describes what
+//! users see of them.
 
 mod annotations;
 pub(super) mod attach_detach;

@@ -1,4 +1,5 @@
-//! Storage object in use protection: finalizers that keep a deleted object while another one uses it.
+//! Storage object in use protection: finalizers that keep a deleted object while another one uses
+//! it.
 
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
@@ -83,11 +84,13 @@ fn protect_claim(view: &View, key: &Key, now: &Now) -> Plan {
     Plan::of(finalizer.or_else(|| report_use(claim, pods().any(|pod| !pod.finished()), now)))
 }
 
-/// Whether a pod keeps a claim from being deleted. The scheduler binds no pod whose claim is being deleted.
+/// Whether a pod keeps a claim from being deleted. The scheduler binds no pod whose claim is being
+/// deleted.
 fn holds(pod: &Pod, claim: Claim<'_>) -> bool {
     let is_ephemeral =
         pod.claims.as_ref().is_some_and(|claims| claims.ephemeral.contains(&claim.meta.name));
-    // A pod that is deleted in the foreground waits for its ephemeral claims: once it has stopped, they must not wait for it.
+    // A pod that is deleted in the foreground waits for its ephemeral claims: once it has stopped,
+    // they must not wait for it.
     let is_own = || claim.meta.is_controlled_by(&pod.meta.uid) && !pod.is_force_deleted;
     !pod.node.is_empty() && (!is_ephemeral || is_own())
 }

@@ -1,6 +1,7 @@
 //! The phase of a PersistentVolume, and its reclaim policy once its claim is gone.
 //!
-//! The view holds volumes and claims at one revision: a claim that a volume names by UID and that the view lacks is deleted.
+//! The view holds volumes and claims at one revision: a claim that a volume names by UID and that
+//! the view lacks is deleted.
 
 use api_kinds::storage::claim::PERSISTENT_VOLUME_CLAIM;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;

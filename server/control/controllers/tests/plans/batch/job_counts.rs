@@ -1,5 +1,5 @@
-//! A randomised test of the Job controller: pods terminate, users change the Job, leaders fail while a plan is carried out,
-//! and each pod is counted exactly once.
+//! A randomised test of the Job controller: pods terminate, users change the Job, leaders fail
+//! while a plan is carried out, and each pod is counted exactly once.
 
 #![allow(missing_docs)]
 

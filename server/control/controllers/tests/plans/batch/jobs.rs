@@ -20,8 +20,9 @@ fn job(spec: Value, status: Value) -> (String, Value) {
     ("batch/jobs/n/j".to_owned(), object)
 }
 
-/// A pod from its name and a few words: its phase, completion index (`#1`), exit code (`=3`) and failure count (`^1`), and
-/// whether it is `terminating`, has no tracking finalizer (`counted`) or no owner (`orphan`).
+/// A pod from its name and a few words: its phase, completion index (`#1`), exit code (`=3`) and
+/// failure count (`^1`), and whether it is `terminating`, has no tracking finalizer (`counted`) or
+/// no owner (`orphan`).
 fn pod(words: &str) -> (String, Value) {
     let mut words = words.split(' ');
     let name = words.next().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! VolumeBinding: a node must reach the pod's bound volumes. For claims that wait for their first consumer it must have a
-//! matching volume, or a provisioner with room.
+//! VolumeBinding: a node must reach the pod's bound volumes. For claims that wait for their first
+//! consumer it must have a matching volume, or a provisioner with room.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,7 +119,8 @@ struct DelayedClaim {
     candidates: Vec<Candidate>,
     /// Whether a volume is reserved for it: then no other will do.
     is_prebound: bool,
-    /// Where the driver has room for it, and how much; `None` when the driver does not report capacity.
+    /// Where the driver has room for it, and how much; `None` when the driver does not report
+    /// capacity.
     capacities: Option<Vec<(Selector, i64)>>,
 }
 

@@ -1,4 +1,5 @@
-//! PreBind of VolumeBinding: points a volume at its claim, or tells the provisioner the node, and waits until the claim is bound.
+//! PreBind of VolumeBinding: points a volume at its claim, or tells the provisioner the node, and
+//! waits until the claim is bound.
 
 use std::sync::Arc;
 use std::time::Duration;

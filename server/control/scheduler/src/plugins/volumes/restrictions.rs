@@ -1,4 +1,5 @@
-//! VolumeRestrictions: a `ReadWriteOncePod` claim serves one pod, and some disks cannot be mounted twice on a node.
+//! VolumeRestrictions: a `ReadWriteOncePod` claim serves one pod, and some disks cannot be mounted
+//! twice on a node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

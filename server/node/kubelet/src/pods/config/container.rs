@@ -99,7 +99,8 @@ impl NewInstance<'_> {
             annotations: [
                 (IMAGE_ANNOTATION.into(), spec.image().into()),
                 (BACKOFF_ANNOTATION.into(), self.backoff_us.to_string()),
-                // The kubelet's. CRI-O gives systemd the grace period as the time that the container has to stop.
+                // The kubelet's. CRI-O gives systemd the grace period as the time that the
+                // container has to stop.
                 ("io.kubernetes.container.restartCount".into(), attempt.to_string()),
                 (
                     "io.kubernetes.pod.terminationGracePeriod".into(),

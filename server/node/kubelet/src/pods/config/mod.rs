@@ -64,7 +64,8 @@ pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConf
 }
 
 pub fn container_resources(context: &Context, pod: &Pod, container: &ContainerSpec) -> Resources {
-    // Out of memory, all of its processes end: a container without one of them would go on broken, and not be restarted.
+    // Out of memory, all of its processes end: a container without one of them would go on broken,
+    // and not be restarted.
     let oom_group =
         context.cgroups.is_v2().then(|| ("memory.oom.group".to_owned(), "1".to_owned()));
     let (limits, memory_bytes) = (Limits::of_container(pod, container), machine::memory().capacity);

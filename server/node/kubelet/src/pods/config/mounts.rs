@@ -1,4 +1,5 @@
-//! The mounts and devices of a container: its volumes, `/etc/hosts` and the file of its termination message.
+//! The mounts and devices of a container: its volumes, `/etc/hosts` and the file of its termination
+//! message.
 
 use std::path::Path;
 use std::{fs, io};
@@ -58,7 +59,8 @@ impl NewInstance<'_> {
         Ok(mounts)
     }
 
-    /// Makes the mount points that lie in volumes of files from the API. These are mounted read-only, so the runtime cannot.
+    /// Makes the mount points that lie in volumes of files from the API. These are mounted
+    /// read-only, so the runtime cannot.
     async fn make_mount_points(&self, mounts: &[Mount]) -> io::Result<()> {
         let paths: Vec<_> = mounts.iter().map(|mount| Path::new(&mount.container_path)).collect();
         for (mount, path) in mounts.iter().zip(&paths) {
@@ -162,7 +164,8 @@ impl NewInstance<'_> {
         self.container.spec.volume_devices().iter().map(device).collect()
     }
 
-    /// Adds what device plugins and DRA drivers give the container. What the pod says itself comes later, and counts.
+    /// Adds what device plugins and DRA drivers give the container. What the pod says itself comes
+    /// later, and counts.
     pub(super) fn add_devices(&self, config: &mut ContainerConfig, edits: Edits) -> Result<()> {
         if !edits.cdi_devices.is_empty() {
             self.context.runtime.require(Feature::CdiDevices, "a CDI device")?;

@@ -1,4 +1,5 @@
-//! The ids of pods with `hostUsers: false`. A file in each pod's folder, in the kubelet's format, is all the state.
+//! The ids of pods with `hostUsers: false`. A file in each pod's folder, in the kubelet's format,
+//! is all the state.
 
 use std::fs;
 use std::path::Path;

@@ -33,7 +33,8 @@ pub async fn features(context: &Context, driver: &str) -> Result<Vec<Feature>> {
     Ok(answer.capabilities.iter().filter_map(|capability| Some(capability.rpc?.r#type())).collect())
 }
 
-/// Whether a call that has failed is over, and has changed nothing. After the other errors it may still go on.
+/// Whether a call that has failed is over, and has changed nothing. After the other errors it may
+/// still go on.
 pub fn is_final(error: &anyhow::Error) -> bool {
     let open = [
         Code::Cancelled,

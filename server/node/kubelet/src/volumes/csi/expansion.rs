@@ -39,8 +39,8 @@ pub enum Method<'a> {
     Local(&'a Path),
 }
 
-/// Expands a mounted volume if its claim waits for that, and records the outcome as an event. `persistent` is the
-/// PersistentVolume as it was at the last expansion, and is brought up to date.
+/// Expands a mounted volume if its claim waits for that, and records the outcome as an event.
+/// `persistent` is the PersistentVolume as it was at the last expansion, and is brought up to date.
 pub async fn expand(
     context: &Context,
     pod: &Pod,

@@ -1,4 +1,5 @@
-//! A volume that is published for a pod: the calls that lead there, and those that follow while the pod runs.
+//! A volume that is published for a pod: the calls that lead there, and those that follow while the
+//! pod runs.
 
 use std::collections::HashMap;
 use std::fs;
@@ -30,7 +31,8 @@ use crate::pod_table::PodHandle;
 use crate::summary::{ClaimReference, VolumeStats};
 use crate::volumes::ownership::fs_group;
 
-/// A pod waits so long for a volume that its node has no room to attach, as with the kubelet: another may be about to go.
+/// A pod waits so long for a volume that its node has no room to attach, as with the kubelet:
+/// another may be about to go.
 const ATTACH_LIMIT_US: i64 = 120_000_000;
 /// The prefix of what Kubernetes adds to a volume's attributes.
 const PREFIX: &str = "csi.storage.k8s.io";
@@ -62,7 +64,8 @@ pub struct Published {
     settings: CSIDriverSpec,
     features: Vec<Feature>,
     record: Record,
-    /// An earlier release has published it. A driver refuses the same path with other arguments, so they stay as they were.
+    /// An earlier release has published it. A driver refuses the same path with other arguments, so
+    /// they stay as they were.
     is_adopted: bool,
 }
 
@@ -210,7 +213,8 @@ impl Published {
         !self.is_adopted && self.features.contains(&feature)
     }
 
-    /// A call that fails for good has changed nothing, so the record goes back to what it was before that call.
+    /// A call that fails for good has changed nothing, so the record goes back to what it was
+    /// before that call.
     async fn stage_and_publish(&mut self, pod: &Pod, is_new: bool) -> Result<()> {
         let context = &self.context.clone();
         let file = Record::file(&context.dirs(pod), self.volume.name());
@@ -380,8 +384,8 @@ impl Published {
         Ok(owned_entries(attachment.status().attachment_metadata()).collect())
     }
 
-    /// Fails a pod whose volume the node has no room for, so that its controller makes one for another node. A driver asks
-    /// for that by `nodeAllocatableUpdatePeriodSeconds`.
+    /// Fails a pod whose volume the node has no room for, so that its controller makes one for
+    /// another node. A driver asks for that by `nodeAllocatableUpdatePeriodSeconds`.
     async fn give_up_attaching(&self, why: &str) {
         let (pod, driver) = (self.handle.pod(), &self.record.driver);
         let is_overdue =

@@ -1,5 +1,6 @@
-//! What drivers may have done for a pod. A record in the pod's folder is written before each call, so that any later agent
-//! can undo it. A volume that its driver fails to unstage does not keep its pod: the node takes the record over.
+//! What drivers may have done for a pod. A record in the pod's folder is written before each call,
+//! so that any later agent can undo it. A volume that its driver fails to unstage does not keep its
+//! pod: the node takes the record over.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -51,7 +52,8 @@ impl Record {
         Ok(())
     }
 
-    /// Removes a record, and the folders that were made for the driver unless another pod has the volume.
+    /// Removes a record, and the folders that were made for the driver unless another pod has the
+    /// volume.
     pub fn remove(&self, context: &Context, file: &Path) -> Result<()> {
         fs::remove_file(file)?;
         if of_volume(context, &self.driver, &self.volume_id).is_empty() {
@@ -89,7 +91,8 @@ impl Record {
         self.remove(context, file)
     }
 
-    /// Undoes a call. A driver that does not know the volume has nothing to undo, unless something is mounted.
+    /// Undoes a call. A driver that does not know the volume has nothing to undo, unless something
+    /// is mounted.
     async fn release(&self, context: &Context, method: &str, path: &Path) -> Result<()> {
         let request = ReleaseRequest { volume_id: self.volume_id.clone(), path: shown(path) };
         match driver::call(context, &self.driver, method, request).await {
@@ -148,7 +151,8 @@ fn left_staged(context: &Context) -> PathBuf {
 
 /// Brings the Node's `volumesInUse` up to date with the records.
 pub fn report_in_use(context: &Context) {
-    // The records are read under the state's lock, so that an older reading cannot replace a newer one.
+    // The records are read under the state's lock, so that an older reading cannot replace a newer
+    // one.
     context.node_state.send_if_modified(|state| {
         let attached = all(context).filter(|record| record.attached);
         let names = attached

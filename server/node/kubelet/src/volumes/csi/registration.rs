@@ -20,7 +20,8 @@ pub const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 /// Between two looks at a CSIDriver that asks for no updates of its limit, or does not exist yet.
 const SETTINGS_PERIOD: Duration = Duration::from_secs(60);
-/// The annotation of the Node that has its id for each driver. Attachers read it where the CSINode has no entry.
+/// The annotation of the Node that has its id for each driver. Attachers read it where the CSINode
+/// has no entry.
 const NODE_IDS: &str = "csi.volume.kubernetes.io/nodeid";
 
 pub async fn remove_driver(context: &Context, name: &str) -> Result<()> {
@@ -44,7 +45,8 @@ pub async fn add_driver(context: &Context, name: &str, driver: Connection) -> Re
     });
     set_limit(&mut entry, info.max_volumes_per_node);
     if list_driver(context, name, Some(entry.clone())).await.is_err() {
-        // An entry cannot change, and the driver may have another id or topology than when it last registered.
+        // An entry cannot change, and the driver may have another id or topology than when it last
+        // registered.
         list_driver(context, name, None).await?;
         list_driver(context, name, Some(entry)).await?;
     }

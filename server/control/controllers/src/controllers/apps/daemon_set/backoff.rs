@@ -1,5 +1,6 @@
-//! How soon a pod that has failed is replaced: at once, then after a second, and each time after twice as long. A node that refuses a
-//! pod would refuse the next one as well. Kept from look to look, by the steady clock.
+//! How soon a pod that has failed is replaced: at once, then after a second, and each time after
+//! twice as long. A node that refuses a pod would refuse the next one as well. Kept from look to
+//! look, by the steady clock.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! One pod on each node that is to have one: which are missing, which are too many, which have ended.
+//! One pod on each node that is to have one: which are missing, which are too many, which have
+//! ended.
 
 use server_scheduler::Fit;
 
@@ -58,7 +59,8 @@ pub(super) fn changes<'a>(
     changes
 }
 
-/// Those that go of several on a node of a set that surges: it may have one old pod that serves until a new one does.
+/// Those that go of several on a node of a set that surges: it may have one old pod that serves
+/// until a new one does.
 fn superseded<'a>(set: &Set<'_>, running: &[&'a Pod], now_us: i64) -> Vec<&'a Pod> {
     let (new, old): (Vec<&Pod>, Vec<&Pod>) =
         running.iter().copied().partition(|pod| set.is_updated(pod));

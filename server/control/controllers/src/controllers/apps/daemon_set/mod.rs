@@ -35,7 +35,8 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     let Some(node) = view.nodes.get(&change.key.name) else {
         return all.map(|(key, _)| key.clone()).collect();
     };
-    // A node reports again and again: only those have to do with it that have a pod too many there, or too few.
+    // A node reports again and again: only those have to do with it that have a pod too many there,
+    // or too few.
     let concerned = all.filter(|(key, daemon)| {
         let Some(uid) = view.meta(&DAEMON_SET, key).map(|meta| &meta.uid) else { return false };
         let has_pod = view

@@ -41,7 +41,8 @@ impl Set<'_> {
         })
     }
 
-    /// Whether a pod was made of the template in force. Several revisions may hold it, and pods of old say it by number alone.
+    /// Whether a pod was made of the template in force. Several revisions may hold it, and pods of
+    /// old say it by number alone.
     pub(super) fn is_updated(&self, pod: &Pod) -> bool {
         let annotation = self.workload.annotation(TEMPLATE_GENERATION);
         let hash = pod.meta.labels.get(revisions::POD_LABEL);

@@ -32,7 +32,8 @@ pub(super) fn report(
         updated += i64::from(set.is_updated(pod));
     }
     plan.desired_count = desired;
-    // A pod that is ready becomes available by the passing of time alone. A surge waits for the second pod of a node.
+    // A pod that is ready becomes available by the passing of time alone. A surge waits for the
+    // second pod of a node.
     let due = places
         .values()
         .flatten()

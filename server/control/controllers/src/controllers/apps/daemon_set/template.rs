@@ -9,7 +9,8 @@ use crate::Intent;
 use crate::controllers::apps::revisions::POD_LABEL;
 use crate::controllers::ownership::pod_from_template;
 
-/// Makes a pod for a node. It names the node by its affinity, and is bound by the scheduler like any other.
+/// Makes a pod for a node. It names the node by its affinity, and is bound by the scheduler like
+/// any other.
 pub(super) fn pod(set: &Set<'_>, node: &str) -> Intent {
     let (template, owner) = (set.workload.spec().template(), set.workload.meta);
     let mut pod = pod_from_template(template, set.workload.kind, owner);

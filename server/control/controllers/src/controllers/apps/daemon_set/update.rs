@@ -1,4 +1,5 @@
-//! Rolling updates: which pods of an earlier template are replaced, within `maxUnavailable` or `maxSurge`.
+//! Rolling updates: which pods of an earlier template are replaced, within `maxUnavailable` or
+//! `maxSurge`.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +9,8 @@ use super::set::{Changes, Places, Set};
 use crate::View;
 use crate::objects::Pod;
 
-/// What is to happen to pods of earlier templates, once every node has the pods that it should have.
+/// What is to happen to pods of earlier templates, once every node has the pods that it should
+/// have.
 pub(super) fn changes<'a>(
     set: &Set<'_>,
     view: &'a View,
@@ -28,7 +30,8 @@ pub(super) fn changes<'a>(
     });
     match set.surge_max(wanted.len()) {
         0 => {
-            // With both bounds at 0 the rollout would stall. But if no node can get a new pod, the old ones keep serving.
+            // With both bounds at 0 the rollout would stall. But if no node can get a new pod, the
+            // old ones keep serving.
             let unavailable_max =
                 set.unavailable_max(wanted.len()).max(usize::from(!wanted.is_empty()));
             replace(set, versions, unavailable_max, now_us)

@@ -127,7 +127,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-/// A ReplicaSet that matches and belongs to nobody becomes the Deployment's; one that matches no longer is let go.
+/// A ReplicaSet that matches and belongs to nobody becomes the Deployment's; one that matches no
+/// longer is let go.
 fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut Plan) {
     let matches =
         |set: &ReplicaSet| deployment.selector.matches(|label| set.meta.labels.get(label));
@@ -148,12 +149,14 @@ fn claim(view: &View, deployment: &Deployment, versions: &[Version], plan: &mut 
     }
 }
 
-/// Whether a ReplicaSet was made of the Deployment's template: the label that tells versions apart does not count.
+/// Whether a ReplicaSet was made of the Deployment's template: the label that tells versions apart
+/// does not count.
 fn same_template(deployment: &Deployment, set: &ReplicaSet) -> bool {
     let mut ours = deployment.object().spec().template().clone();
     let object = set.object();
     let theirs = object.spec().template();
-    // Added to ours, not removed from theirs: that would leave empty labels, which differ from absent ones.
+    // Added to ours, not removed from theirs: that would leave empty labels, which differ from
+    // absent ones.
     if let Some(hash) = theirs.metadata().labels().get(HASH) {
         ours.metadata_mut().labels_mut().insert(HASH, hash);
     }
@@ -230,7 +233,8 @@ fn create(
     Some(name)
 }
 
-/// The revisions that a ReplicaSet has had once it gets another: the earliest are forgotten when they are too many.
+/// The revisions that a ReplicaSet has had once it gets another: the earliest are forgotten when
+/// they are too many.
 fn history(set: &ReplicaSet) -> Option<String> {
     let last = set.annotation(REVISION).filter(|last| last.len() < HISTORY_MAX)?;
     let history = set.annotation(HISTORY).unwrap_or_default();
@@ -241,7 +245,8 @@ fn history(set: &ReplicaSet) -> Option<String> {
     Some(if earlier.is_empty() { last.into() } else { format!("{earlier},{last}") })
 }
 
-/// The version in force has the highest revision: after an undo, an old ReplicaSet gets a new number.
+/// The version in force has the highest revision: after an undo, an old ReplicaSet gets a new
+/// number.
 fn promote(
     deployment: &Deployment,
     versions: &[Version],
@@ -284,7 +289,8 @@ fn promote(
     }
     let (meta, revision) = (&deployment.meta, revision.to_string());
     if deployment.object().metadata().annotations().at(REVISION) != revision {
-        // Through the status, as in Kubernetes: any other change of an annotation raises the generation.
+        // Through the status, as in Kubernetes: any other change of an annotation raises the
+        // generation.
         let patch = typed!(apps::Deployment { metadata: { uid: meta.uid, annotations: { REVISION => revision } } });
         let target = Target::of(&DEPLOYMENT, &meta.namespace, &meta.name);
         plan.push(Intent::PatchStatus { target, at: None, patch: patch.into_json() });

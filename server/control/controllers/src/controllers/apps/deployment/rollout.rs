@@ -1,7 +1,8 @@
 //! How many pods each version of a Deployment is to have now.
 //!
-//! The bounds hold over the pods themselves, not over what ReplicaSets were told: a pod that is still to be deleted counts
-//! against the surge, and one that is still to be deleted does not count as available.
+//! The bounds hold over the pods themselves, not over what ReplicaSets were told: a pod that is
+//! still to be deleted counts against the surge, and one that is still to be deleted does not count
+//! as available.
 
 use planted_bugs::planted;
 
@@ -28,7 +29,8 @@ pub(super) fn scale(
         (None, Some(_), None) => return,
     };
     for (version, replicas) in versions.iter().zip(next) {
-        // The annotations keep the bounds under which a set got its size, also after a change of the strategy.
+        // The annotations keep the bounds under which a set got its size, also after a change of
+        // the strategy.
         let is_outdated = match version.set.annotation(DESIRED) {
             Some(desired) => {
                 is_scaling && (is_spread || desired.parse() != Ok(deployment.replicas))
@@ -41,8 +43,8 @@ pub(super) fn scale(
     }
 }
 
-/// How many pods a version begins with that is yet to be made. Pods without an owner that fit it are taken in, and would be
-/// deleted if it began with none. `None` when it has to wait.
+/// How many pods a version begins with that is yet to be made. Pods without an owner that fit it
+/// are taken in, and would be deleted if it began with none. `None` when it has to wait.
 pub(super) fn first_size(deployment: &Deployment, versions: &[Version]) -> Option<i64> {
     if scaling::resized(deployment, versions, None).is_some() {
         return None;
@@ -115,16 +117,17 @@ fn rolling(desired: i64, bounds: RollingUpdate, sizes: &[Size], new: usize) -> V
         let room = desired + bounds.surge - others - (sizes[new].active - next[new]).max(0);
         next[new] = desired.min(room).max(next[new]);
     }
-    // Old pods that serve nobody go first, but only as many as there are beyond those that must be available and new ones that
-    // are not yet: an old ReplicaSet that has just grown has such pods too.
+    // Old pods that serve nobody go first, but only as many as there are beyond those that must be
+    // available and new ones that are not yet: an old ReplicaSet that has just grown has such pods
+    // too.
     let waiting = (next[new] - sizes[new].available).max(0);
     let mut beyond = (next.iter().sum::<i64>() - (desired - bounds.unavailable) - waiting).max(0);
     // Of those that are available, what is beyond the bound.
     let surely: i64 = sizes.iter().map(|size| size.surely_available()).sum();
     let mut spare = (surely - (desired - bounds.unavailable)).max(0);
     for (index, size) in sizes.iter().enumerate().filter(|(i, _)| *i != new) {
-        // A ReplicaSet deletes what is not ready first, and what it was told to delete before is on its way: only those
-        // beyond what is available now serve nobody.
+        // A ReplicaSet deletes what is not ready first, and what it was told to delete before is on
+        // its way: only those beyond what is available now serve nobody.
         let idle = (next[index] - size.available).clamp(0, beyond);
         next[index] -= idle;
         beyond -= idle;
@@ -162,7 +165,8 @@ mod tests {
         check(size(8, 10, 8), size(0, 0, 0), [8, 3]);
     }
 
-    /// A small world: ReplicaSets do what they are told one pod at a time, pods become available, in any order.
+    /// A small world: ReplicaSets do what they are told one pod at a time, pods become available,
+    /// in any order.
     #[test]
     fn whatever_happens_in_between_the_bounds_hold_and_it_ends() {
         for seed in 0..2000_u64 {

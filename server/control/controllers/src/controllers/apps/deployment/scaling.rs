@@ -1,13 +1,14 @@
-//! Proportional scaling: a Deployment that is resized while it rolls, or while it is paused, spreads the change over all its
-//! ReplicaSets. To grow the new version alone would hasten a rollout that may be bad.
+//! Proportional scaling: a Deployment that is resized while it rolls, or while it is paused,
+//! spreads the change over all its ReplicaSets. To grow the new version alone would hasten a
+//! rollout that may be bad.
 
 use std::cmp::Reverse;
 
 use super::version::{DESIRED, MAX, Version};
 use crate::objects::Deployment;
 
-/// The sizes that all versions are to have because the Deployment was resized since they were, or is paused; `None` when it
-/// rolls on.
+/// The sizes that all versions are to have because the Deployment was resized since they were, or
+/// is paused; `None` when it rolls on.
 pub(super) fn resized(
     deployment: &Deployment,
     versions: &[Version],
@@ -101,7 +102,8 @@ fn spread(
             next[order[0]] = (next[order[0]] + left).max(0);
         }
     }
-    // Pods count until they are gone. A set that shrinks may also be creating those that it was asked for before.
+    // Pods count until they are gone. A set that shrinks may also be creating those that it was
+    // asked for before.
     let there = |next: &[i64]| {
         next.iter()
             .zip(parts)

@@ -1,4 +1,5 @@
-//! The status of a Deployment: its counts, and the conditions that `kubectl rollout status` and `kubectl wait` read.
+//! The status of a Deployment: its counts, and the conditions that `kubectl rollout status` and
+//! `kubectl wait` read.
 
 use api_types::ConditionStatus::{self, False, True, Unknown};
 use api_types::apps::{self, DeploymentCondition, DeploymentStatus};
@@ -91,7 +92,8 @@ fn counts(deployment: &Deployment, versions: &[Version], new: NewSet<'_>) -> Dep
     })
 }
 
-/// Keeps the condition Progressing. Its `lastUpdateTime` is the last progress, from which the deadline counts.
+/// Keeps the condition Progressing. Its `lastUpdateTime` is the last progress, from which the
+/// deadline counts.
 fn track_progress(
     deployment: &Deployment,
     status: &DeploymentStatus,
@@ -132,7 +134,8 @@ fn track_progress(
                 &format!("{subject} has successfully progressed."),
             );
         }
-        // Scaling, or the loss of a pod, after a complete rollout is no rollout, and has no deadline.
+        // Scaling, or the loss of a pod, after a complete rollout is no rollout, and has no
+        // deadline.
         NewSet::Found(_) if reason == COMPLETE && old_pods(status) == 0 => {}
         _ if reason == PAUSED => {
             conditions.set(PROGRESSING, Unknown, "DeploymentResumed", "Deployment is resumed")

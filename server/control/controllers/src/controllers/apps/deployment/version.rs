@@ -1,4 +1,5 @@
-//! One version of a Deployment's template: its ReplicaSet, the state of its pods, and changes of its size.
+//! One version of a Deployment's template: its ReplicaSet, the state of its pods, and changes of
+//! its size.
 
 use std::sync::Arc;
 
@@ -10,7 +11,8 @@ use crate::objects::{Deployment, Pod, ReplicaSet};
 use crate::{Intent, Plan, Target, View};
 
 pub(super) const REVISION: &str = "deployment.kubernetes.io/revision";
-/// How many pods the Deployment was to have when a ReplicaSet was sized last, and how many it was allowed.
+/// How many pods the Deployment was to have when a ReplicaSet was sized last, and how many it was
+/// allowed.
 pub(super) const DESIRED: &str = "deployment.kubernetes.io/desired-replicas";
 pub(super) const MAX: &str = "deployment.kubernetes.io/max-replicas";
 
@@ -72,7 +74,8 @@ pub(super) fn resize(deployment: &Deployment, version: &Version, replicas: i64, 
         metadata: { uid: set.meta.uid, annotations: { DESIRED => desired.to_string(), MAX => max.to_string() } },
         spec: { replicas },
     });
-    // Pods come and go without changing the set: the decision stands as long as nobody else has sized it.
+    // Pods come and go without changing the set: the decision stands as long as nobody else has
+    // sized it.
     plan.patch(
         Target::of(&REPLICA_SET, &set.meta.namespace, &set.meta.name),
         set.meta.revision,

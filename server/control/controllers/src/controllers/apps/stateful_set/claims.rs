@@ -1,5 +1,6 @@
-//! The storage of a StatefulSet's pods: a PersistentVolumeClaim for each ordinal and each template, which outlives the pod. Who owns
-//! a claim, by `persistentVolumeClaimRetentionPolicy`, decides with whom it goes.
+//! The storage of a StatefulSet's pods: a PersistentVolumeClaim for each ordinal and each template,
+//! which outlives the pod. Who owns a claim, by `persistentVolumeClaimRetentionPolicy`, decides
+//! with whom it goes.
 
 use std::collections::BTreeSet;
 
@@ -64,7 +65,8 @@ pub(super) fn provide(view: &View, set: &Set<'_>, ordinal: i64, plan: &mut Plan)
             view.look_up(id_of(&PERSISTENT_VOLUME_CLAIM), &Key::new(namespace, &name))
         else {
             is_provided = false;
-            // Each claim has all labels of the selector, so those of one pod can be much larger than the set.
+            // Each claim has all labels of the selector, so those of one pod can be much larger
+            // than the set.
             if bytes >= PLAN_BYTES_MAX {
                 break;
             }
@@ -156,8 +158,8 @@ fn is_managed_by_another(set: &Set<'_>, member: Member<'_>, claim: &Meta) -> boo
     claim.owners.iter().any(|owner| owner.controller == Some(true) && !is_ours(owner))
 }
 
-/// The owners that a claim should have; `None` when it has them. It goes with the set, with a pod that is not wanted, or with
-/// neither.
+/// The owners that a claim should have; `None` when it has them. It goes with the set, with a pod
+/// that is not wanted, or with neither.
 fn owners(
     set: &Set<'_>,
     member: Member<'_>,

@@ -1,7 +1,7 @@
 //! StatefulSets: pods that have a name, an order and storage of their own.
 //!
-//! Names make two pods of one ordinal impossible. Each look at a set plans what may happen at once; what has to come afterwards is
-//! planned when that is done and seen.
+//! Names make two pods of one ordinal impossible. Each look at a set plans what may happen at once;
+//! what has to come afterwards is planned when that is done and seen.
 
 mod claims;
 mod set;
@@ -93,8 +93,9 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-/// Plans what may happen to the pods: first those that are wanted come, then the others go, the last ones first, then old ones are
-/// replaced. In order, each waits for what is before it. How many are replaced.
+/// Plans what may happen to the pods: first those that are wanted come, then the others go, the
+/// last ones first, then old ones are replaced. In order, each waits for what is before it. How
+/// many are replaced.
 fn advance(
     view: &View,
     set: &Set<'_>,
@@ -198,7 +199,8 @@ fn settle(
     serves
 }
 
-/// Plans which pods beyond the wanted ones go, the last ordinal first; whether updates may go on beside that.
+/// Plans which pods beyond the wanted ones go, the last ordinal first; whether updates may go on
+/// beside that.
 fn scale_down(set: &Set<'_>, surplus: &[Member<'_>], now_us: i64, plan: &mut Plan) -> bool {
     if set.is_parallel {
         surplus
@@ -208,7 +210,8 @@ fn scale_down(set: &Set<'_>, surplus: &[Member<'_>], now_us: i64, plan: &mut Pla
         return true;
     }
     let Some(last) = surplus.first() else { return true };
-    // All that are wanted serve. One that does not serve goes only if none before it has the same trouble.
+    // All that are wanted serve. One that does not serve goes only if none before it has the same
+    // trouble.
     let first_in_trouble = surplus.iter().rev().find(|member| !set.serves(member.pod, now_us));
     let serves = is_ready(last.pod) && set.serves(last.pod, now_us);
     let may_go = serves || first_in_trouble.is_some_and(|member| member.ordinal == last.ordinal);

@@ -47,8 +47,8 @@ pub(super) fn pod(set: &Set<'_>, history: &History, ordinal: i64) -> Intent {
     Intent::create(&owner.namespace, &name, pod)
 }
 
-/// Whether an ordinal keeps the revision that the set had before its rollout: below the partition, or, without one, where the
-/// rollout has not come to.
+/// Whether an ordinal keeps the revision that the set had before its rollout: below the partition,
+/// or, without one, where the rollout has not come to.
 fn is_held_back(set: &Set<'_>, ordinal: i64) -> bool {
     let strategy = set.spec().update_strategy();
     let is_rolling = strategy.type_() == Some(StatefulSetUpdateStrategyType::RollingUpdate);

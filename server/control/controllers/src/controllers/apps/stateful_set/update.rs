@@ -1,4 +1,5 @@
-//! Rolling updates: which pods of an earlier revision make room for one of the newest, the last ordinal first.
+//! Rolling updates: which pods of an earlier revision make room for one of the newest, the last
+//! ordinal first.
 
 use api_types::View;
 use api_types::apps::StatefulSetUpdateStrategyType;
@@ -8,7 +9,8 @@ use crate::Plan;
 use crate::controllers::apps::revisions::History;
 use crate::objects::{Pod, amount};
 
-/// Plans which pods are replaced, within `maxUnavailable` and down to the partition; how many that are.
+/// Plans which pods are replaced, within `maxUnavailable` and down to the partition; how many that
+/// are.
 pub(super) fn replace(
     set: &Set<'_>,
     history: &History,

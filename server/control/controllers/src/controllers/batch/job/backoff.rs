@@ -1,4 +1,5 @@
-//! The backoff before a failed pod is replaced: 10 s, doubled with each further failure up to 10 min, as in Kubernetes.
+//! The backoff before a failed pod is replaced: 10 s, doubled with each further failure up to
+//! 10 min, as in Kubernetes.
 
 use super::finalizer::is_tracked;
 use super::results::Results;

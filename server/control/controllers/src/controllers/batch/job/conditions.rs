@@ -21,7 +21,8 @@ pub(crate) fn finished(job: &Job) -> Option<&JobCondition> {
     find(job.status(), "Complete").or_else(|| find(job.status(), "Failed"))
 }
 
-/// Sets a condition, and returns whether it changed. An absent condition is not added with the status False.
+/// Sets a condition, and returns whether it changed. An absent condition is not added with the
+/// status False.
 pub(super) fn set(
     job: &mut JobStatus,
     type_: &str,

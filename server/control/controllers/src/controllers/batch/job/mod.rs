@@ -1,9 +1,9 @@
 //! The Job controller: runs pods until enough of them have succeeded.
 //!
-//! Each pod is counted exactly once, even if it is deleted or the leader changes. This takes three steps, each in a
-//! reconciliation that sees the one before: the pod's UID is added to `status.uncountedTerminatedPods`, its finalizer
-//! `batch.kubernetes.io/job-tracking` is removed, and the UID is replaced by an increment of `status.succeeded` or
-//! `status.failed`.
+//! Each pod is counted exactly once, even if it is deleted or the leader changes. This takes three
+//! steps, each in a reconciliation that sees the one before: the pod's UID is added to
+//! `status.uncountedTerminatedPods`, its finalizer `batch.kubernetes.io/job-tracking` is removed,
+//! and the UID is replaced by an increment of `status.succeeded` or `status.failed`.
 
 mod backoff;
 mod conditions;
@@ -81,7 +81,8 @@ fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     plan
 }
 
-/// The pods of a Job. Plans the adoption of orphans that match its selector, and the release of pods that no longer do.
+/// The pods of a Job. Plans the adoption of orphans that match its selector, and the release of
+/// pods that no longer do.
 fn claim<'v>(view: &'v View, job: &Job<'_>, plan: &mut Plan) -> Vec<&'v Pod> {
     let own = view.pods_of(&job.meta.uid).map(|pod| &**pod);
     if job.meta.deleting {

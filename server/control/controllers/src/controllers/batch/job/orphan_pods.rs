@@ -1,4 +1,5 @@
-//! Removes the tracking finalizer from pods that no Job will count. They could not be deleted otherwise.
+//! Removes the tracking finalizer from pods that no Job will count. They could not be deleted
+//! otherwise.
 
 use api_kinds::batch::job::JOB;
 use api_kinds::pod::POD;
@@ -34,7 +35,8 @@ fn reconcile(view: &View, key: &Key, _now: &Now) -> Plan {
     plan
 }
 
-/// Whether a pod has the finalizer, but no unfinished Job. A Job that adopts it adds the finalizer again.
+/// Whether a pod has the finalizer, but no unfinished Job. A Job that adopts it adds the finalizer
+/// again.
 fn is_orphan(view: &View, pod: &Pod) -> bool {
     if !is_tracked(pod) {
         return false;

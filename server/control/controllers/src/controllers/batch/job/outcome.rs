@@ -12,8 +12,9 @@ use super::spec::Job;
 use crate::objects::{Phase, Pod};
 use crate::{Now, Plan};
 
-/// The outcome of a Job, and the reason and message of its conditions. It gets the condition `SuccessCriteriaMet` or
-/// `FailureTarget` first, and `Complete` or `Failed` when all its pods are terminated and counted.
+/// The outcome of a Job, and the reason and message of its conditions. It gets the condition
+/// `SuccessCriteriaMet` or `FailureTarget` first, and `Complete` or `Failed` when all its pods are
+/// terminated and counted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Outcome {
     pub(super) is_success: bool,
@@ -51,12 +52,14 @@ impl Outcome {
         Self::success("CompletionsReached", "Reached expected number of succeeded pods")
     }
 
-    /// The reason of the event for a failure. Another client may have set a `FailureTarget` with a reason of its own.
+    /// The reason of the event for a failure. Another client may have set a `FailureTarget` with a
+    /// reason of its own.
     pub(super) fn event_reason(&self) -> &'static str {
         FAILURES.into_iter().find(|reason| *reason == self.reason).unwrap_or("Failed")
     }
 
-    /// The outcome of a Job that does not depend on its active pods. A recorded one is final; otherwise failures come first.
+    /// The outcome of a Job that does not depend on its active pods. A recorded one is final;
+    /// otherwise failures come first.
     pub(super) fn of(
         job: &Job<'_>,
         pods: &[&Pod],
@@ -92,7 +95,8 @@ fn by_policy(job: &Job<'_>, pods: &[&Pod]) -> Option<Outcome> {
     })
 }
 
-/// `spec.backoffLimit`: too many pods have failed, or with the restart policy OnFailure too many containers.
+/// `spec.backoffLimit`: too many pods have failed, or with the restart policy OnFailure too many
+/// containers.
 fn by_limit(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>) -> Option<Outcome> {
     let running = pods.iter().filter(|pod| matches!(pod.phase, Phase::Pending | Phase::Running));
     let restarts: i64 = running.filter_map(|pod| pod.job.as_ref()).map(|pod| pod.restarts).sum();

@@ -27,7 +27,8 @@ const GENERATE_BASE_MAX: usize = 58;
 /// The annotation and label with the completion index of a pod.
 const INDEX: &str = "batch.kubernetes.io/job-completion-index";
 
-/// The numbers of pods for the status, after the plan's deletions. A new pod counts once it exists: it may be refused.
+/// The numbers of pods for the status, after the plan's deletions. A new pod counts once it exists:
+/// it may be refused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct PodCounts {
     pub(super) active: i64,
@@ -49,8 +50,8 @@ impl PodCounts {
     }
 }
 
-/// Deletes the active pods of a Job with an outcome. In a failed Job they count as failed. In a successful one they do not
-/// count, so their finalizers are removed before.
+/// Deletes the active pods of a Job with an outcome. In a failed Job they count as failed. In a
+/// successful one they do not count, so their finalizers are removed before.
 pub(super) fn delete_active(
     job: &Job<'_>,
     pods: &[&Pod],
@@ -63,7 +64,8 @@ pub(super) fn delete_active(
     deletable.take(BURST).for_each(|pod| delete(job, pod, pod_counts, plan));
 }
 
-/// Creates or deletes pods to reach the number that should be active; not both in one plan, as in Kubernetes.
+/// Creates or deletes pods to reach the number that should be active; not both in one plan, as in
+/// Kubernetes.
 pub(super) fn manage(
     job: &Job<'_>,
     pods: &[&Pod],
@@ -130,8 +132,8 @@ fn pending(job: &Job<'_>, pods: &[&Pod], results: &Results<'_>) -> Vec<i64> {
     taken.missing(job.completions.unwrap_or(0)).take(BURST).collect()
 }
 
-/// The last failed pod of each index that waits for a new one. The new pod gets its failure count from it, so it keeps its
-/// finalizer until then. Empty for a Job without `backoffLimitPerIndex`.
+/// The last failed pod of each index that waits for a new one. The new pod gets its failure count
+/// from it, so it keeps its finalizer until then. Empty for a Job without `backoffLimitPerIndex`.
 pub(super) fn to_be_replaced<'p>(
     job: &Job<'_>,
     pods: &[&'p Pod],
@@ -155,10 +157,12 @@ pub(super) fn to_be_replaced<'p>(
     last
 }
 
-/// The active pods above the wanted number. In an Indexed Job also pods without a valid index, and duplicates of one.
+/// The active pods above the wanted number. In an Indexed Job also pods without a valid index, and
+/// duplicates of one.
 fn surplus<'p>(job: &Job<'_>, pods: &[&'p Pod], wanted: i64) -> Vec<&'p Pod> {
     let mut active: Vec<&Pod> = pods.iter().copied().filter(|pod| pod.active()).collect();
-    // Pods that lost their finalizer in an earlier step go first, then as in Kubernetes (`ActivePods`).
+    // Pods that lost their finalizer in an earlier step go first, then as in Kubernetes
+    // (`ActivePods`).
     active.sort_by_cached_key(|pod| {
         (
             is_tracked(pod),

@@ -1,4 +1,5 @@
-//! The numbers of succeeded and failed pods of a Job: those in its status, and the pods that are not counted there yet.
+//! The numbers of succeeded and failed pods of a Job: those in its status, and the pods that are
+//! not counted there yet.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,8 @@ pub(super) struct Results<'a> {
     pub(super) recorded_indexes: Indexes,
     /// The same, with those of pods that are not counted yet.
     pub(super) succeeded_indexes: Indexes,
-    /// Indexes that have exceeded their backoff limit; `None` for a Job without `backoffLimitPerIndex`.
+    /// Indexes that have exceeded their backoff limit; `None` for a Job without
+    /// `backoffLimitPerIndex`.
     pub(super) failed_indexes: Option<Indexes>,
 }
 

@@ -24,7 +24,8 @@ pub(super) struct Job<'a> {
     pub(super) backoff_limit: i64,
     pub(super) backoff_limit_per_index: Option<i64>,
     pub(super) is_suspended: bool,
-    /// `podReplacementPolicy: Failed`: a terminating pod fails, and is replaced, when it has terminated.
+    /// `podReplacementPolicy: Failed`: a terminating pod fails, and is replaced, when it has
+    /// terminated.
     pub(super) awaits_terminating: bool,
 }
 
@@ -51,9 +52,11 @@ impl<'a> Job<'a> {
         self.spec.text(JobSpec::MANAGED_BY).is_some_and(|name| name != OWN_NAME)
     }
 
-    /// Whether a pod has failed. A terminating one has, unless the replacement policy waits for its end.
+    /// Whether a pod has failed. A terminating one has, unless the replacement policy waits for its
+    /// end.
     pub(super) fn has_failed(&self, pod: &Pod) -> bool {
-        // The garbage collector may delete the pod before or after it loses its finalizer. The count is the same.
+        // The garbage collector may delete the pod before or after it loses its finalizer. The
+        // count is the same.
         if self.meta.waits_for_dependents() && pod.meta.deleting {
             return false;
         }

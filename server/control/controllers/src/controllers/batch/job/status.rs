@@ -110,7 +110,8 @@ fn finish(
     if !outcome.is_success {
         return events.push(job.warning(outcome.event_reason(), outcome.message.clone()));
     }
-    // The leader that started it may have had a clock that was ahead, and the API refuses an end before the start.
+    // The leader that started it may have had a clock that was ahead, and the API refuses an end
+    // before the start.
     let started_us = status.start_time().us().unwrap_or(0);
     status.set_completion_time(Time::at(now.wall_us.max(started_us)));
     if job.completions.is_some_and(|completions| results.succeeded > completions) {
@@ -120,7 +121,8 @@ fn finish(
     events.push(job.normal("Completed", "Job completed"));
 }
 
-/// Updates the condition `Suspended`. A suspended Job has no start time: `activeDeadlineSeconds` counts from its resumption.
+/// Updates the condition `Suspended`. A suspended Job has no start time: `activeDeadlineSeconds`
+/// counts from its resumption.
 fn suspension(
     job: &Job<'_>,
     pod_counts: &PodCounts,

@@ -15,8 +15,8 @@ use crate::objects::{Phase, Pod};
 /// The most UIDs in `status.uncountedTerminatedPods`, as in Kubernetes: some 20 kB of the status.
 const UNCOUNTED_MAX: usize = 500;
 
-/// Adds terminated pods to `uncounted`. Returns the pods that are recorded in the status already, or do not count: their
-/// finalizers can be removed.
+/// Adds terminated pods to `uncounted`. Returns the pods that are recorded in the status already,
+/// or do not count: their finalizers can be removed.
 pub(super) fn record<'a>(
     results: &mut Results<'a>,
     job: &Job<'_>,
