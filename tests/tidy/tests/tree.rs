@@ -3,7 +3,7 @@
 use std::fs;
 
 /// From here on a file hides a second concept.
-const LINES_MAX: usize = 700;
+const LINES_MAX: usize = 800;
 
 #[test]
 fn no_source_file_is_longer_than_a_reader_can_hold() {

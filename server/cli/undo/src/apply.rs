@@ -12,7 +12,8 @@ use api_types::{View, typed};
 
 use crate::api::{Error, Request};
 use crate::change::{CLAIMS, DEFINITIONS, Key, NAMESPACES, STATEFUL_SETS, meta, meta_mut};
-use crate::plan::{Action, Note, Plan, Step, Undo};
+use crate::plan::{Action, Note, Plan, Step};
+use crate::planner::Undo;
 use crate::volumes::{self, Next};
 use crate::wanted::Wanted;
 use crate::{data, diff, finalizers, kinds, managers, owners, status};

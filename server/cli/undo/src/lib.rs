@@ -17,6 +17,7 @@ mod log;
 mod managers;
 mod owners;
 mod plan;
+mod planner;
 mod reactions;
 mod status;
 mod target;
@@ -26,4 +27,5 @@ mod volumes;
 mod wanted;
 
 pub use choice::{Choice, last_change, other_candidate};
-pub use plan::{Action, Note, Plan, Step, Undo};
+pub use plan::{Action, Note, Plan, Step};
+pub use planner::Undo;
