@@ -24,7 +24,8 @@ needs_containerd = unittest.skipIf(chosen() == "crio", "it tests the agent's own
 
 def pinned() -> Path:
     """The containerd and runc of releases, as a directory for `--runtime-dir`. Go takes minutes to compile them."""
-    key = zlib.crc32((DEPLOY / "pinned-runtime.sh").read_bytes())
+    inputs = [DEPLOY / "pinned-runtime.sh", *sorted(DEPLOY.glob("pinned-runtime/*/go.mod"))]
+    key = zlib.crc32(b"".join(path.read_bytes() for path in inputs))
     return Path(cached(f"node-tools-{key:x}", lambda folder: run(DEPLOY / "node-tools.sh", folder, "", "pinned")))
 
 
