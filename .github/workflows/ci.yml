@@ -14,8 +14,9 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
-      # Nodes need namespaces, and a /tmp that is not an overlay.
-      options: --privileged --init --volume /tmp
+      # Nodes need namespaces, and a /tmp that is not an overlay. The setup action frees disk space in /host/usr.
+      # The simulator and the rig keep their stores in /dev/shm, for which Docker's default is 64 MB.
+      options: --privileged --init --volume /tmp --volume /usr:/host/usr --shm-size=4g
     # Without the cache, earlier releases are built first.
     timeout-minutes: 300
     steps:
@@ -33,3 +34,5 @@ jobs:
       - run: .ci/run
         env:
           TRIREME_BUILD_RELEASES: 1
+      - if: always()
+        run: df -h .

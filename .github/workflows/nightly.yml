@@ -36,8 +36,9 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
-      # Nodes need namespaces, and a /tmp that is not an overlay. The rig keeps its stores in /dev/shm.
-      options: --privileged --init --volume /tmp --shm-size=4g
+      # Nodes need namespaces, and a /tmp that is not an overlay. The setup action frees disk space in /host/usr.
+      # The simulator and the rig keep their stores in /dev/shm, for which Docker's default is 64 MB.
+      options: --privileged --init --volume /tmp --volume /usr:/host/usr --shm-size=4g
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v5
@@ -49,7 +50,7 @@ jobs:
       - uses: actions/cache@v5
         with:
           path: ~/.cache/trireme
-          key: nightly-${{ matrix.part }}-${{ hashFiles('raft/rocksdb/**', 'tests/suite/*.py', 'x') }}
+          key: nightly-${{ matrix.part }}-${{ hashFiles('deploy/pinned-runtime/**', 'raft/rocksdb/**', 'tests/suite/*.py', 'x') }}
           restore-keys: nightly-${{ matrix.part }}-
       - uses: actions/download-artifact@v7
         with:

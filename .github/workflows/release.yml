@@ -14,8 +14,9 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
-      # Nodes need namespaces, and a /tmp that is not an overlay.
-      options: --privileged --init --volume /tmp
+      # Nodes need namespaces, and a /tmp that is not an overlay. The setup action frees disk space in /host/usr.
+      # The simulator and the rig keep their stores in /dev/shm, for which Docker's default is 64 MB.
+      options: --privileged --init --volume /tmp --volume /usr:/host/usr --shm-size=4g
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5
@@ -29,6 +30,8 @@ jobs:
       - run: ./x release
         env:
           TRIREME_RELEASE_URL: ${{ github.server_url }}/${{ github.repository }}/releases/download/${{ github.ref_name }}
+      - if: always()
+        run: df -h .
       - uses: actions/upload-artifact@v6
         with:
           name: dist
@@ -49,8 +52,9 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       image: rust:1.95.0-bookworm
-      # Nodes need namespaces, and a /tmp that is not an overlay.
-      options: --privileged --init --volume /tmp
+      # Nodes need namespaces, and a /tmp that is not an overlay. The setup action frees disk space in /host/usr.
+      # The simulator and the rig keep their stores in /dev/shm, for which Docker's default is 64 MB.
+      options: --privileged --init --volume /tmp --volume /usr:/host/usr --shm-size=4g
     timeout-minutes: 360
     env:
       TRIREME_BIN: target/artifact/trireme
