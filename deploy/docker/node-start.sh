@@ -11,4 +11,8 @@ if [ -e /sys/fs/cgroup/cgroup.type ]; then
   mkdir -p /sys/fs/cgroup/system
   for process in 1 $$; do echo "$process" >/sys/fs/cgroup/system/cgroup.procs; done
 fi
+# Docker 29 sets a soft limit of 1,024 open files, which pods would inherit. The maximum is that of trireme-node.service.
+files=$(ulimit -H -n)
+[ "$files" -le 1048576 ] || files=1048576
+[ "$(ulimit -S -n)" -ge "$files" ] || ulimit -S -n "$files" || true
 exec /trireme agent "$@"
