@@ -39,7 +39,7 @@ else
   export RUSTFLAGS=-Crelocation-model=static
   # jemalloc works with pages up to the size that it is built for, and ARM's kernels have up to 64 KiB.
   CXX=aarch64-linux-gnu-g++ CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc \
-    BINDGEN_EXTRA_CLANG_ARGS=-I/usr/aarch64-linux-gnu/include JEMALLOC_SYS_WITH_LG_PAGE=16 compile -Ctarget-feature=+crt-static
+    JEMALLOC_SYS_WITH_LG_PAGE=16 compile -Ctarget-feature=+crt-static
 fi
 [[ $(readelf --dynamic "$binary") != *NEEDED* ]] || { say "$binary needs shared libraries"; exit 1; }
 cp "$binary" "$file"

@@ -3,7 +3,7 @@ ARG BUILDER=rust:1.95-bookworm
 ARG GO_BUILDER=golang:1.26-bookworm
 
 FROM $BUILDER AS source
-RUN apt-get update && apt-get install --yes --no-install-recommends iproute2 libclang-dev rsync
+RUN apt-get update && apt-get install --yes --no-install-recommends iproute2 rsync
 WORKDIR /source
 COPY . .
 # The stage `chaos` needs jepsen.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Compiles RocksDB as five unity files, and prints the folder of the archive and of c.h.
+# Compiles RocksDB as five unity files, and prints the folder of the archive.
 #
 # RocksDB's sources come with the crate librocksdb-sys, whose build script compiles them file by file: 28 CPU-minutes. In five
 # translation units they take a fifth of that, because the headers are parsed five times instead of 350 times. RocksDB's own CI builds it as
@@ -22,11 +22,14 @@ manifest=$("${CARGO:-cargo}" metadata --manifest-path sources/Cargo.toml --locke
   { echo "RocksDB's sources are out of reach. For a build without a network, vendor with ./x vendor." >&2; exit 1; }
 rocksdb=$(dirname "$manifest")
 
+header=$rocksdb/rocksdb/include/rocksdb/c.h
+grep -qF "$(sha256sum <"$header" | cut -d ' ' -f 1)" bindings.in ||
+  { echo "bindings.in is for another version of RocksDB: run raft/rocksdb/generate-bindings.sh $header" >&2; exit 1; }
+
 compiler=${CXX:-g++}
 key=$({ cat compile.sh crc32c.cc xxh3.cc sources/Cargo.lock; "$compiler" --version; uname -m; } | sha256sum | cut -c 1-16)
 out=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/rocksdb-$key
 mkdir -p "$out"
-cp "$rocksdb/rocksdb/include/rocksdb/c.h" "$out/c.h"
 # The linker finds it here before the shared one: the binary then holds what it uses of it, and no more.
 libstdcxx=$("$compiler" -print-file-name=libstdc++.a)
 if [ -f "$libstdcxx" ]; then ln -sf "$libstdcxx" "$out/libstdc++.a"; fi

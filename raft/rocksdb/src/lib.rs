@@ -5,4 +5,4 @@
 // RocksDB calls it.
 extern crate lz4_sys as _;
 
-include!(concat!(env!("OUT_DIR"), "/bindings.rs"));
+include!("../bindings.in");
