@@ -9,7 +9,6 @@ from pathlib import Path
 import images
 from cluster import TREE
 from installation import REGISTRIES, InstallationCase
-from packages import run
 
 BACKUPS = "/var/backups/trireme"
 MANIFESTS = "/etc/trireme/manifests"
@@ -47,13 +46,9 @@ def printed(page: str, heading: str) -> str:
 def copy_release(commit: str, program: Path) -> bool:
     """Whether this earlier release can be had."""
     given = [path for path in os.environ.get("TRIREME_RELEASES", "").split(":") if commit in path]
-    archive = TREE / f"../shared/released/{commit}/trireme.zst"
-    if given:
-        shutil.copy(given[0], program)
-    elif archive.exists():
-        run("zstd", "--decompress", archive, "-o", program)
-    else:
+    if not given:
         return False
+    shutil.copy(given[0], program)
     program.chmod(0o755)
     return True
 

@@ -18,9 +18,8 @@ from pathlib import Path
 
 TREE = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trireme" / "test-tools"
-RELEASED = TREE.parent / "shared" / "released"
-# The commits of earlier releases: two builds of 0.1.0, then 0.2.0, 0.3.0 and 0.4.0.
-RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11", "87779d9", "4788844"]
+# The commits of earlier releases: two builds of 0.1.0, then 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
+RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11", "87779d9", "4788844", "27fe0b2"]
 
 # Programs and their packages in conda-forge. Tests compare their output, so the versions are fixed and come first on PATH.
 CONDA = {
@@ -154,7 +153,9 @@ def unpack_release(archive: Path) -> Path:
         (folder / "trireme").chmod(0o755)
 
     digest = hashlib.sha256(archive.read_bytes()).hexdigest()[:8]
-    return cached(f"release-{archive.parent.name}-{digest}", fill) / "trireme"
+    # Tests know a release by the commit in its path.
+    commit = next((commit for commit in RELEASE_COMMITS if commit in str(archive)), "other")
+    return cached(f"release-{commit}-{digest}", fill) / "trireme"
 
 
 def build_release(tree: Path, commit: str, folder: Path) -> None:
@@ -166,13 +167,13 @@ def build_release(tree: Path, commit: str, folder: Path) -> None:
 
 
 def releases() -> list[Path]:
-    """The binaries of earlier releases: those in RELEASED, and on request the others, built from the history."""
-    found = {archive.parent.name: unpack_release(archive) for archive in sorted(RELEASED.glob("*/trireme.zst"))}
+    """The binaries of earlier releases: those that TRIREME_RELEASES names, or else on request those of the history."""
+    if "TRIREME_RELEASES" in os.environ:
+        named = [Path(path) for path in os.environ["TRIREME_RELEASES"].split(":") if path]
+        return [unpack_release(path) if path.suffix == ".zst" else path for path in named]
     if os.environ.get("TRIREME_BUILD_RELEASES"):
-        for commit in RELEASE_COMMITS:
-            if commit not in found:
-                found[commit] = cached(f"release-{commit}", partial(build_release, TREE, commit)) / "trireme"
-    return list(found.values())
+        return [cached(f"release-{commit}", partial(build_release, TREE, commit)) / "trireme" for commit in RELEASE_COMMITS]
+    return []
 
 
 def export(name: str, value: str | Path) -> None:
@@ -216,8 +217,8 @@ def main() -> None:
         link(CACHE / "docker-config/cli-plugins/docker-compose", Path(compose))
         export("DOCKER_CONFIG", CACHE / "docker-config")
     # A release that is there and cannot be unpacked is an error.
-    if "TRIREME_RELEASES" not in os.environ:
-        export("TRIREME_RELEASES", ":".join(map(str, releases())))
+    if found := releases():
+        export("TRIREME_RELEASES", ":".join(map(str, found)))
 
 
 if __name__ == "__main__":
