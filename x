@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The one script: everything that a person or CI does with this tree. `./x help` lists it.
+# The one script: everything that a person or CI does with this tree. `./x help` lists it, from docs/reference/x.txt.
 set -euo pipefail
 if [ "$(uname -s)" != Linux ]; then
   echo "trireme: Trireme runs only on Linux. Use containers on this machine: docker compose up -d (docs/start/compose.md)" >&2
@@ -12,7 +12,7 @@ cd "$(dirname "$0")"
 here=$PWD
 target=${CARGO_TARGET_DIR:-$here/target}
 binary=$target/release/trireme
-# A copy of the dev profile's binary, from `up --dev` until the next `up` without it. Tests leave one with planted bugs in target/debug.
+# A link to the developer's binary, from `up --dev` until the next `up` without it.
 dev_binary=$target/dev/trireme
 # containerd, runc and nft for `up --containers`, where the machine has none of its own.
 node_tools=${XDG_CACHE_HOME:-$HOME/.cache}/trireme/node-tools
@@ -46,14 +46,6 @@ apt() {
   exec {lock}<&-
 }
 
-# libclang itself, as clang-sys looks for it: libclang-cpp.so, which other packages bring, is another library.
-libclang() {
-  local folder name
-  for folder in '/usr/lib/llvm-*/lib' '/usr/lib/*' '/usr/lib' '/usr/lib64' '/usr/lib64/llvm*/lib*' '/usr/local/lib'; do
-    for name in 'libclang.so*' 'libclang-[0-9]*.so*'; do compgen -G "$folder/$name"; done
-  done
-}
-
 rust_version=$(sed -nE 's/^rust-version = "([0-9.]+)"/\1/p' Cargo.toml)
 
 rust_is_new_enough() {
@@ -69,10 +61,8 @@ ensure_toolchain() {
   has g++ || missing+=(g++)
   has make || missing+=(make)
   [ -f /etc/ssl/certs/ca-certificates.crt ] || [ -d /etc/pki/ca-trust/extracted ] || missing+=(ca-certificates)
-  [ -n "${LIBCLANG_PATH:-}" ] || [ -n "$(libclang | head -n 1)" ] || missing+=(libclang-dev)
   if [ ${#missing[@]} != 0 ] && has dnf && ! has apt-get; then
-    missing=("${missing[@]/g++/gcc-c++}")
-    die "please install as root: dnf install ${missing[*]/libclang-dev/clang-devel}"
+    die "please install as root: dnf install ${missing[*]/g++/gcc-c++}"
   fi
   [ ${#missing[@]} = 0 ] || apt "${missing[@]}"
   if ! rust_is_new_enough; then
@@ -90,6 +80,8 @@ ensure_toolchain() {
     rust_is_new_enough || die "Rust $rust_version or newer is needed: see https://rustup.rs"
   fi
   limit_jobs
+  # For jemalloc, which otherwise compiles with -O3 -g3. A change of CFLAGS would compile ring and all its users again.
+  export EXTRA_CFLAGS=${EXTRA_CFLAGS--O2 -g0}
 }
 
 limit_jobs() {
@@ -140,24 +132,38 @@ progress=(CARGO_TERM_PROGRESS_WHEN=always CARGO_TERM_PROGRESS_WIDTH=100)
 # Builds, and is seen at work.
 compile() {
   ensure_toolchain
-  env "${progress[@]}" cargo build --locked "$@" 2>&1 | show_progress
+  (wrap_rustc; env "${progress[@]}" cargo build --locked "$@" 2>&1) | show_progress
 }
 
-build() { compile --release -p trireme; }
+# Cargo's options for the two builds: docs/decisions/project/build-profiles.md. With tests/features among the packages, libraries
+# have the same features whatever else a command selects, and so are compiled once.
+product=(--release --package=tests-features)
+developer=(--package=tests-features --features=tests-features/developer)
 
-# The product is named only for its features: with them, the harness reuses the libraries of `build`.
-build_chaos() { compile --release -p trireme -p jepsen --bin chaos; }
+build() { compile "${product[@]}" -p trireme; }
 
-# Exports the binary under test: the caller's, or else the release build of this tree.
+# Releases and images have no feature that only tests need.
+build_without_test_features() { compile --release -p trireme "$@"; }
+
+# Exports the binary under test: the caller's, or else the product's.
 choose_binary() {
   [ -n "${TRIREME_BIN:-}" ] || build
   export TRIREME_BIN=${TRIREME_BIN:-$binary}
   [ -x "$TRIREME_BIN" ] || die "TRIREME_BIN is not a program: $TRIREME_BIN"
 }
 
+# The same with the developer's binary.
+choose_dev_binary() {
+  [ -n "${TRIREME_BIN:-}" ] || compile "${developer[@]}" -p trireme
+  TRIREME_BIN=${TRIREME_BIN:-$target/debug/trireme}
+  choose_binary
+}
+
+build_planted() { compile "${developer[@]}" -p trireme -p jepsen; }
+
 # A cluster that runs an older build is stopped, so that `up` starts it again with this one. Its data stay.
 build_dev() {
-  compile -p trireme
+  compile "${developer[@]}" -p trireme
   binary=$dev_binary
   [ "$target/debug/trireme" -ef "$binary" ] && return
   mkdir -p "${binary%/*}"
@@ -181,7 +187,7 @@ wrap_rustc() {
 
 # ---------------------------------------------------------------- commands
 
-cmd_up() { ## up [--dev] [--masters N] [--nodes N] [--containers] [--dir D] [--base-port P] [--store-only [https]]: build, start a cluster, wait until it serves; --dev builds incrementally, and restarts a cluster of an older build
+cmd_up() {
   local argument rest=() is_dev=
   for argument; do if [ "$argument" = --dev ]; then is_dev=1; else rest+=("$argument"); fi; done
   set -- "${rest[@]}"
@@ -193,37 +199,25 @@ cmd_up() { ## up [--dev] [--masters N] [--nodes N] [--containers] [--dir D] [--b
   "$binary" local up "$@"
   has kubectl || say "kubectl is not installed: get it from https://kubernetes.io/docs/tasks/tools/ (any version from 1.27)"
 }
-cmd_down() { ## down: stop the cluster; its data stay
-  need_binary; "$binary" local down "$@"; }
-cmd_reset() { ## reset: stop the cluster and forget its data
-  need_binary; "$binary" local reset "$@"; }
-cmd_start() { ## start NAME: start one process (m1, m2, m3, front, nodes)
-  need_binary; "$binary" local start "$@"; }
-cmd_stop() { ## stop NAME: stop one process
-  need_binary; "$binary" local stop "$@"; }
-cmd_add() { ## add [--replica]: one master more, that joins the cluster
-  need_binary; "$binary" local add "$@"; }
-cmd_remove() { ## remove NAME: take a master out of the cluster for good
-  need_binary; "$binary" local remove "$@"; }
-cmd_replace() { ## replace NAME: forget a dead master's folder and let it join anew
-  need_binary; "$binary" local replace "$@"; }
-cmd_recover() { ## recover NAME: a new cluster of one survivor, when the others are lost for good
-  need_binary; "$binary" local recover "$@"; }
-cmd_status() { ## status: what runs, who leads, how far each master is
-  need_binary; "$binary" local status "$@"; }
-cmd_renew() { ## renew: issue all certificates anew, while the cluster runs
-  need_binary; "$binary" local renew "$@"; }
-cmd_logs() { ## logs NAME [-f]: the log of one process
-  need_binary; "$binary" local logs "$@"; }
+cmd_down() { need_binary; "$binary" local down "$@"; }
+cmd_reset() { need_binary; "$binary" local reset "$@"; }
+cmd_start() { need_binary; "$binary" local start "$@"; }
+cmd_stop() { need_binary; "$binary" local stop "$@"; }
+cmd_add() { need_binary; "$binary" local add "$@"; }
+cmd_remove() { need_binary; "$binary" local remove "$@"; }
+cmd_replace() { need_binary; "$binary" local replace "$@"; }
+cmd_recover() { need_binary; "$binary" local recover "$@"; }
+cmd_status() { need_binary; "$binary" local status "$@"; }
+cmd_renew() { need_binary; "$binary" local renew "$@"; }
+cmd_logs() { need_binary; "$binary" local logs "$@"; }
 need_binary() { if [ -x "$dev_binary" ]; then binary=$dev_binary; elif [ ! -x "$binary" ]; then build; fi; }
 
-cmd_build() { ## build: the release binary, target/release/trireme
-  build; say "built $binary"; }
+cmd_build() { build; say "built $binary"; }
 
 # The compiler of releases.
 release_rust=1.95.0
 
-cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages, images and offline archives of this commit, in target/dist
+cmd_release() {
   [ $# -gt 0 ] || set -- x86_64 aarch64
   local architecture native arm=aarch64-unknown-linux-gnu out=target/dist
   for architecture; do [[ $architecture =~ ^(x86_64|aarch64)$ ]] || die "no such architecture: $architecture"; done
@@ -249,14 +243,14 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
       [ -x "$(rustc --print target-libdir)/../bin/llvm-profdata" ] || rustup component add llvm-tools >&2
       [ "$(id -u)" = 0 ] || die "a release for x86-64 runs a node in namespaces, which only root can make"
       test_tools "${node_packages[@]}"
-      # The benchmarks, from the build of `./x test --all`.
-      (wrap_rustc; compile "${tested[@]}" --bins --tests)
-      build_chaos
+      # The benchmarks record the profile.
+      compile "${developer[@]}" -p tests-bench
+      build_without_test_features -p jepsen --bin chaos
       native=$linked harness=(--chaos target/release/chaos)
     else
       ensure_packages aarch64-linux-gnu-g++:g++-aarch64-linux-gnu
       [ -d "$(rustc --print target-libdir --target $arm)" ] || rustup target add $arm >&2
-      [ -n "${native:-}" ] || { build; native=$binary; }
+      [ -n "${native:-}" ] || { build_without_test_features; native=$binary; }
     fi
     deploy/release-binary.sh "$architecture" "$linked"
     SOURCE_DATE_EPOCH=$(git log -1 --format=%ct) deploy/release.py "$linked" "$out" --architecture "$architecture" --native "$native" "${harness[@]}"
@@ -264,12 +258,9 @@ cmd_release() { ## release [x86_64] [aarch64]: static binaries, Debian packages,
   say "the release is in $out"
 }
 
-cmd_vendor() { ## vendor [DIRECTORY]: `cargo vendor`, with RocksDB's sources: all that a build without a network needs
-  ensure_toolchain; cargo vendor --locked --sync raft/rocksdb/sources/Cargo.toml "$@"; }
+cmd_vendor() { ensure_toolchain; cargo vendor --locked --sync raft/rocksdb/sources/Cargo.toml "$@"; }
 
-# One build serves all tests: a planted bug sleeps unless a variable names it.
-tested=(--workspace --features "trireme/planted-bugs,tests-sim/planted-bugs")
-hunt_planted=(env TRIREME_PLANTED_BUG=none "TRIREME_BIN=$target/debug/trireme" "$target/debug/chaos" --planted)
+hunt_planted=(env "TRIREME_BIN=$target/debug/trireme" "$target/debug/chaos" --planted)
 
 # What tests need from the distribution: a program or a file, and its package. tests/suite/tools.py brings the rest.
 python_packages=(python3:python3 '/usr/lib/python3*/ensurepip:python3-venv')
@@ -344,7 +335,19 @@ end_interrupted_tests() {
   exit 130
 }
 
-cmd_test() { ## test [--quick] [arguments of cargo test] | test --all: the tests that need only what `up` needs; --quick leaves out clusters and sweeps; --all adds those that need root or other programs, and installs the programs
+# Prints the packages that these arguments of cargo select, as one option a line.
+selected_packages() {
+  local line=" $* "
+  grep -oP ' (-p ?|--package[ =])\K\S+' <<<"${line%% -- *}" | sed 's/^/--package=/' || true
+}
+
+# Whether the tests of these packages start `trireme`.
+starts_masters() { [[ $(cargo tree --locked --depth=1 --prefix=none "$@") = *tests-e2e\ * ]]; }
+
+second_tier_crates() { sed -n "s/^[a-z]/$1=&/p" tests/suite/second-tier-crates.txt; }
+
+cmd_test() {
+  local argument rest=() groups=quick,first is_dev= packages
   if [ "${1:-}" = --all ]; then
     [ $# = 1 ] || die "--all takes no arguments; select tests with ./x cargo test -p CRATE NAME"
     [ "$(id -u)" = 0 ] || die "--all needs root; ./x test does not"
@@ -352,32 +355,46 @@ cmd_test() { ## test [--quick] [arguments of cargo test] | test --all: the tests
   fi
   unset_settings
   ensure_toolchain
+  wrap_rustc
   # The same cases in every run. `./x nightly` tries others.
   export PROPTEST_RNG_SEED=${PROPTEST_RNG_SEED:-1}
   results=$(mktemp -d) idle=
   trap 'rm -rf "$results"; [ -z "$idle" ] || kill -- "-$idle" 2>/dev/null || true' EXIT
   trap end_interrupted_tests INT
-  # A runner selects the tests: selecting packages would change the features of dependencies, and compile them again.
-  cargo_test=(cargo test --locked "${tested[@]}" --config "target.$(rustc --print host-tuple).runner=['$here/tests/suite/groups.sh']")
-  case ${1:-} in
-    --all) test_all ;;
-    --quick) test_groups quick "${@:2}" ;;
-    *) choose_binary; test_groups quick,first "$@" ;;
-  esac
+  cargo_test=(cargo test --locked --config "target.$(rustc --print host-tuple).runner=['$here/tests/suite/groups.sh']")
+  mapfile -t first_tier < <(echo --workspace; second_tier_crates --exclude)
+  if [ "${1:-}" = --all ]; then test_all; return; fi
+
+  for argument; do
+    case $argument in
+      --dev) is_dev=1 ;;
+      --quick) is_dev=1 groups=quick ;;
+      *) rest+=("$argument") ;;
+    esac
+  done
+  mapfile -t packages < <(selected_packages "$@")
+  if [ ${#packages[@]} != 0 ]; then
+    if [ "$groups" != quick ] && starts_masters "${packages[@]}"; then choose_dev_binary; fi
+    test_groups "$groups,planted" "${developer[@]}" "${rest[@]}"
+  elif [ -n "$is_dev" ]; then
+    [ "$groups" = quick ] || choose_dev_binary
+    compile "${developer[@]}" "${first_tier[@]}" --tests
+    test_groups "$groups,planted" "${developer[@]}" "${first_tier[@]}" "${rest[@]}"
+  else
+    choose_binary
+    compile "${product[@]}" "${first_tier[@]}" --tests
+    test_groups "$groups" "${product[@]}" "${first_tier[@]}" "${rest[@]}"
+  fi
 }
 
 # Runs these groups of tests/suite/groups.sh. It does without Python, as `./x up` does.
 test_groups() {
-  local groups=$1 code=0 packages excluded
+  local groups=$1 code=0
   shift
-  packages=$(grep -oP ' (-p ?|--package[ =])\K\S+' <<<" $*" | paste -sd,) || true
-  mapfile -t excluded < <(sed -n 's/^[a-z]/--exclude=&/p' tests/suite/second-tier-crates.txt)
-  wrap_rustc
-  compile "${tested[@]}" "${excluded[@]}" --tests
   [[ " $* " = *' --no-fail-fast '* ]] || set -- --no-fail-fast "$@"
   touch "$results"/{skips,list}
   TRIREME_TEST_GROUPS=$groups TRIREME_TEST_LIST=$results/list TRIREME_TEST_RESULTS=${TRIREME_TEST_RESULTS:-$results/skips} \
-    TRIREME_TEST_PACKAGES=$packages "${cargo_test[@]}" "${excluded[@]}" "$@" || code=$?
+    "${cargo_test[@]}" "$@" || code=$?
 
   sed 's/^skipped/SKIPPED/; s/\t/: /g' "$results/skips"
   [ "$code" = 0 ] || die "tests failed: see above"
@@ -385,25 +402,25 @@ test_groups() {
   say "none of $(wc -l <"$results/list") tests failed"
 }
 
+# The crates whose tests need the developer's build to find all that they can: for the assertions of openraft and of clap, for
+# overflow checks, or for planted bugs.
+asserting_crates=('raft-*' panic-boundary planted-bugs tests-fuzz tests-sim trireme)
+
 test_all() {
+  ensure_packages python3:python3
+  export TRIREME_TEST_RESULTS=$results/all
+  touch "$results"/{all,idle}
+  mapfile -t asserting < <(printf -- '--package=%s\n' "${asserting_crates[@]}"; second_tier_crates --package)
   # Downloads leave the processors to the build.
   (test_tools "${test_packages[@]}"; export_tools --suite) &
+  [ -n "${TRIREME_BIN:-}" ] || step "compile the product" ./x build
   choose_binary
   wait $!
   test_tools "${test_packages[@]}"
   export_tools --suite
-  wrap_rustc
-  export TRIREME_TEST_RESULTS=$results/all
-  touch "$results"/{all,idle}
-  # Cargo replaces this file while the nodes run it.
-  if [ "$TRIREME_BIN" -ef "$target/debug/trireme" ]; then
-    install -D "$TRIREME_BIN" "$target/tested/trireme"
-    TRIREME_BIN=$target/tested/trireme
-  fi
 
   # These need only the product, and mostly wait. The other tests are compiled meanwhile.
-  env "${progress[@]}" tests/suite/idle.sh cargo build --locked "${tested[@]}" --bins --tests > >(show_progress) 2>&1 &
-  idle=$!
+  start_in_idle_time compile_tests > >(show_progress) 2>&1
   step "real containers and their network, on two nodes" tests/machines/main.py test
   step "a restore on an installed machine" tests/machines/main.py lifecycle test_a_lost_machine_returns_with_its_database
   # With a binary of 0.4.0, this seed upgrades five masters one by one, and adds two removed ones again.
@@ -411,12 +428,13 @@ test_all() {
   step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
   wait "$idle"
 
-  TRIREME_TEST_RESULTS=$results/idle tests/suite/idle.sh bash -c "$(declare -p cargo_test results; declare -f step idle_steps); idle_steps" \
-    >"$results/output" 2>&1 &
-  idle=$!
+  start_in_idle_time idle_steps >"$results/output" 2>&1
   step "./x test" ./x test
-  step "the other tests of crates" env TRIREME_TEST_GROUPS=second "TRIREME_TEST_LIST=$results/second" "${cargo_test[@]}" --tests --no-fail-fast
-  touch "$results/second"
+  test_step "the other end-to-end tests, and those that need root" second \
+    "${product[@]}" "${first_tier[@]}" "${asserting_crates[@]/#/--exclude=}" --tests
+  test_step "raft/, the simulator and the harnesses, with assertions" quick,first,second "${developer[@]}" "${asserting[@]}" --tests
+  test_step "a planted panic in the controllers" planted "${developer[@]}" -p server-controllers --test plans
+  touch "$results/cargo-is-free"
   if [ "$TRIREME_BIN" -ef "$binary" ]; then
     step "the instructions of a create, stage by stage" "$target/debug/tests-bench" instructions
   else
@@ -439,17 +457,34 @@ test_all() {
   tests/suite/suite.py report
 }
 
+# test_step NAME GROUPS CARGO_OPTION...
+test_step() { step "$1" env "TRIREME_TEST_GROUPS=$2" "${cargo_test[@]}" --no-fail-fast "${@:3}"; }
+
+# Starts a function of this script in the background, with results of its own.
+start_in_idle_time() {
+  local context
+  context=$(declare -p cargo_test results progress product developer first_tier asserting; declare -f step test_step "$1")
+  TRIREME_TEST_RESULTS=$results/idle tests/suite/idle.sh bash -c "$context; $1" &
+  idle=$!
+}
+
+compile_tests() {
+  local build=(env "${progress[@]}" cargo build --locked)
+  step "compile the tests of the product's build" "${build[@]}" "${product[@]}" "${first_tier[@]}" --tests
+  step "compile the developer's build" "${build[@]}" "${developer[@]}" "${asserting[@]}" --bins --tests
+}
+
 idle_steps() {
-  step "the simulator's sweeps" env TRIREME_TEST_GROUPS=idle "${cargo_test[@]}" --tests --no-fail-fast
+  test_step "the simulator's sweeps" idle "${developer[@]}" "${asserting[@]}" --tests
   [ -n "${TRIREME_TEST_BESIDE:-}" ] || return 0
   # This command may hold cargo's lock for long, so it waits until the last `cargo test` has released it.
-  until [ -e "$results/second" ]; do sleep 1; done
+  until [ -e "$results/cargo-is-free" ]; do sleep 1; done
   step "$TRIREME_TEST_BESIDE" sh -c "$TRIREME_TEST_BESIDE"
 }
 
 nightly_parts=(suite durations model sim sweep fuzz chaos lifecycle application migrate vm conformance compare etcd clients charts rig bench soak)
 
-cmd_nightly() { ## nightly [--seed S] [PART…]: hours of all other tests, with a fresh seed; CONTRIBUTING.md lists the parts; needs root and Go
+cmd_nightly() {
   local seed part
   seed=$((RANDOM << 15 | RANDOM))
   if [ "${1:-}" = --seed ]; then
@@ -479,7 +514,8 @@ nightly_suite() {
   attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE,TRIREME_BACKUP}_SEED="$seed" \
     TRIREME_UNDO_SEEDS="$seed..$((seed + 20))" ./x test --all
   attempt ./x machines test --runtime containerd2
-  attempt tests/planted/recorded.sh "${tested[@]}"
+  attempt ./x test --dev
+  attempt tests/planted/recorded.sh
 }
 
 # Limits on time need a quiet machine, so one test runs at a time.
@@ -584,21 +620,21 @@ nightly_bench() {
 
 nightly_soak() { attempt ./x bench soak; }
 
-cmd_planted() { ## planted: bugs planted on purpose, and how long the black box takes to find each
+cmd_planted() {
   ensure_toolchain
   chaos_tools
-  compile -p trireme -p jepsen --features trireme/planted-bugs
+  build_planted
   "${hunt_planted[@]}"
 }
 
-cmd_verify() { ## verify: formatting, lints, the tree's own rules, licences; never writes
+cmd_verify() {
   ensure_toolchain
   cargo fmt --all --check
   ensure_packages "${python_packages[@]}" shellcheck:shellcheck
   tests/suite/lint.py
-  cargo clippy --locked --workspace --all-targets --quiet -- -D warnings
+  cargo clippy --locked "${developer[@]}" --workspace --all-targets --quiet -- -D warnings
   # As a step of `./x test --all`, which runs these itself.
-  [ -n "${TRIREME_TEST_RESULTS:-}" ] || cargo test --locked --quiet -p tests-tidy
+  [ -n "${TRIREME_TEST_RESULTS:-}" ] || cmd_cargo test --locked --quiet -p tests-tidy
   ensure_cargo_deny
   cargo deny --locked check --hide-inclusion-graph licenses bans sources
   # Advisories come from a database on the network, which a build machine may not reach.
@@ -606,18 +642,18 @@ cmd_verify() { ## verify: formatting, lints, the tree's own rules, licences; nev
   else say "the advisory database is out of reach: known vulnerabilities were not checked"; fi
 }
 
-cmd_fix() { ## fix: format, and apply what clippy can mend
+cmd_fix() {
   ensure_toolchain
-  cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged --quiet || true
+  cargo clippy "${developer[@]}" --workspace --all-targets --fix --allow-dirty --allow-staged --quiet || true
   cargo fmt --all
 }
 
-cmd_bench() { ## bench figures|soak|failover|crash|rolling|api|history|instructions|store|node|schedule|scale|service [options]: measure, peers side by side where they can be had
+cmd_bench() {
   case ${1:-} in figures) bench_figures "${@:2}" ;; soak) bench_figures "$@" ;; esac
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
   if [ "${1:-}" = node ]; then choose_binary; exec tests/machines/node_bench.py "${@:2}"; fi
   choose_binary
-  compile --release -p tests-bench
+  compile "${product[@]}" -p tests-bench
   "$target/release/tests-bench" "$@"
 }
 
@@ -631,19 +667,18 @@ bench_figures() {
   exec target/bench/bench "$@"
 }
 
-cmd_rig() { ## rig [-only PARTS] [-programs trireme,etcd] rack|zones|limit|regions|home: measure beside etcd with distant members and slow disks; needs root and Go
+cmd_rig() {
   has go || die "the rig needs Go 1.25 or newer"
   export RIG=$here/tests/rig BUILT=$here/target/rig
   CGO_ENABLED=0 go -C "$RIG" build -buildvcs=false -o "$BUILT/rig" .
-  case ${1:--h} in -h | -help | --help) exec "$BUILT/rig" "$@" ;; esac
+  [ $# != 0 ] || exec "$BUILT/rig"
   prepare_comparison
   export_tools --peers etcd
   TRIREME=$TRIREME_BIN ETCD=$TRIREME_PEERS/etcd exec "$BUILT/rig" "$@"
 }
 
-cmd_ctrldiff() { ## ctrldiff [--seed N] [--only PATTERN]: compare the controllers and the scheduler with Kubernetes' own
-  prepare_reference kube-{apiserver,controller-manager,scheduler}; PYTHONPATH=$here/tests exec python3 -m ctrldiff "$@"; }
-cmd_kubediff() { ## kubediff [--seed N] [--parts PARTS]: compare responses and watch events with kube-apiserver's; needs Go
+cmd_ctrldiff() { prepare_reference kube-{apiserver,controller-manager,scheduler}; PYTHONPATH=$here/tests exec python3 -m ctrldiff "$@"; }
+cmd_kubediff() {
   has go || die "the reference, kube-apiserver 1.37, is built with Go 1.26 or newer"
   prepare_reference kube-apiserver; PYTHONPATH=$here/tests exec python3 -m kubediff "$@"; }
 
@@ -657,20 +692,20 @@ prepare_reference() {
   PATH=${path%/*}:$PATH
 }
 
-cmd_etcd() { ## etcd [--only PATTERN] [--jobs N]: etcd's own end-to-end tests, with this binary as etcd; needs Go
+cmd_etcd() {
   has go || die "etcd's tests need Go 1.26 or newer"
   prepare_comparison; exec tests/suite/etcd_tests.py "$@"; }
 
-cmd_clients() { ## clients [patroni] [apiserver] [runbooks] [counters] [planted] [scenarios] [locks] [planted-locks] [compose]: real clients through a move from etcd and back, and through kills; needs root and Go
+cmd_clients() {
   has go || die "these tests need Go 1.26 or newer"
   prepare_comparison
-  compile -p trireme -p jepsen --features trireme/planted-bugs
+  build_planted
   TRIREME_CHAOS=$target/debug/chaos exec tests/clients/main.py "$@"
 }
 
-cmd_compose() { ## compose [manual] [upgrade] [walk] [demo] [idle] [chaos] [registry] [--seed S] [--walks N]: tests of docker-compose.yml, on an engine of their own; needs root
+cmd_compose() {
   prepare_comparison
-  [[ " $* " != *' '@(chaos|registry)' '* ]] || compile -p trireme -p jepsen --features trireme/planted-bugs
+  [[ " $* " != *' '@(chaos|registry)' '* ]] || build_planted
   TRIREME_CHAOS=$target/debug/chaos exec tests/compose/main.py "$@"
 }
 
@@ -679,15 +714,16 @@ prepare_comparison() {
   test_tools "${node_packages[@]}"
 }
 
-cmd_machines() { ## machines test|lifecycle|application|footprint|conformance|compare|migrate|up|in|kill|start|images|down: two real nodes in namespaces without a way out; needs root
+cmd_machines() {
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
+  if [ "${1:-}" != in ] && asks_for_help "$@"; then exec tests/machines/main.py "$@"; fi
   case ${1:-} in test | lifecycle | application | footprint | migrate | conformance | compare | up | bench) choose_binary ;; esac
   if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi
   case ${1:-} in lifecycle | application | footprint | migrate) test_tools "${test_packages[@]}" ;; esac
   tests/machines/main.py "$@"
 }
 
-cmd_vm() { ## vm test [one_machine|three_machines|one_node|two_nodes|cgroups]: the start pages' commands, and what needs a whole kernel, on Debian machines under QEMU; needs root, and is slow
+cmd_vm() {
   [ "${1:-}" = test ] || die "usage: ./x vm test [one_machine|three_machines|one_node|two_nodes|cgroups]"
   ensure_packages qemu-system-x86_64:qemu-system-x86 mmdebstrap:mmdebstrap ssh:openssh-client mke2fs:e2fsprogs
   test_tools "${node_packages[@]}" systemctl:systemd
@@ -695,23 +731,22 @@ cmd_vm() { ## vm test [one_machine|three_machines|one_node|two_nodes|cgroups]: t
   tests/machines/main.py vm "${@:2}"
 }
 
-cmd_sim() { ## sim [--shipped [--script NAME]] SEED | --seeds N | --seconds S [--from SEED]: worlds in a simulator, --shipped with the consensus that ships; one that fails is made small and shown
-  # Only the dev profile has openraft's validation and debug assertions.
-  compile -p tests-sim --bin sim
+cmd_sim() {
+  compile "${developer[@]}" -p tests-sim
   "$target/debug/sim" "$@"
 }
 
-cmd_sweep() { ## sweep [fields|requests|growth] [--seed S] [--one-in N] [--only TEXT] | sweep memory [--seed S] [--memory-mib N] [--minutes M] [--accidents NAMES]: wrong, extreme and large values in every field, parameter and header; or a search for what kills a master or hurts healthy clients under a memory limit, which needs root
+cmd_sweep() {
   if [ "${1:-}" = memory ]; then
     ensure_packages ip:iproute2
     [[ " $* " = *' --binary'* ]] || choose_binary
   fi
-  compile --release -p tests-sweep --bin sweep
+  compile "${product[@]}" -p tests-sweep
   "$target/release/sweep" "$@"
 }
 
-cmd_fuzz() { ## fuzz backups|bbolt|cel|cron|decoding|dns|grpc|json_path|patches|protobuf|quantities|query|rewrite|schemas|selectors|spdy|tokens [SECONDS]: a parser under libFuzzer, for a minute or so long
-  [ "${1:-mod}" != mod ] && [ -f "tests/fuzz/src/targets/$1.rs" ] || die "name a target: ./x help lists them"
+cmd_fuzz() {
+  [ "${1:-mod}" != mod ] && [ -f "tests/fuzz/src/targets/$1.rs" ] || die "name a target: ./x fuzz --help lists them"
   ensure_toolchain
   local host coverage=(-Cllvm-args=-sanitizer-coverage-{level=4,inline-8bit-counters,pc-table,trace-compares})
   host=$(rustc --print host-tuple)
@@ -730,7 +765,7 @@ chaos_tools() {
   (apt iproute2 faketime) || say "iproute2 and faketime could not be installed: some faults are skipped"
 }
 
-cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--masters 3|5] [--seed S] [--workload W] [--nemesis N] [--compose] [-- COMMAND]: real processes under real faults, judged by checkers or by your command
+cmd_chaos() {
   # A user's command runs where the user is, and its arguments are not ours.
   local line=" $* "
   chaos_tools
@@ -742,30 +777,30 @@ cmd_chaos() { ## chaos [nodes|release] [--lasting ROUNDS] [--minutes M] [--maste
     [ ! -x "$dev_binary" ] || TRIREME_BIN=${TRIREME_BIN:-$dev_binary}
     choose_binary
     say "the masters run $TRIREME_BIN"
-  elif [[ $line != *[\ =]@(-h|--help|list)\ * ]]; then
-    # Only the dev profile has openraft's validation and debug assertions.
-    compile -p trireme -p jepsen
-    TRIREME_BIN=${TRIREME_BIN:-$target/debug/trireme} exec "$target/debug/chaos" "$@"
+  else
+    [[ $line = *[\ =]list\ * ]] || choose_dev_binary
+    compile "${developer[@]}" -p jepsen
+    exec "$target/debug/chaos" "$@"
   fi
-  build_chaos
+  compile "${product[@]}" -p jepsen
   [[ $line != *" -- "* ]] || cd "$caller"
   exec "$target/release/chaos" "$@"
 }
 
-cmd_conformance() { ## conformance [all|api|workloads|nodes|network|beyond|FILE] [--dir D] [--kubeconfig F] [--jobs N] [--kill-leader SECONDS] [--results D]: Kubernetes' own tests against the cluster that is up
-  TRIREME_BIN=${TRIREME_BIN:-$binary} tests/conformance/run.sh "$@"; }
+cmd_conformance() { TRIREME_BIN=${TRIREME_BIN:-$binary} tests/conformance/run.sh "$@"; }
 
-cmd_charts() { ## charts [FOLDER [PORT]]: the Helm charts of PostgreSQL, Redis and Prometheus, from install to the death of a node; without FOLDER, stand-ins for them
-  choose_binary; tests/charts/run.sh "$@"; }
+cmd_charts() { choose_binary; tests/charts/run.sh "$@"; }
 
-cmd_image() { ## image [--chaos] [TAG]: the container images (trireme:dev, and trireme:dev-node with containerd) of this tree or TRIREME_BIN, without a registry; --chaos adds that of the service chaos
+cmd_image() {
   has docker || apt docker.io docker-compose
   docker info >/dev/null 2>&1 || die "no docker engine answers: start it (systemctl start docker, or as root: dockerd &)"
+  [ -n "${TRIREME_BIN:-}" ] || build_without_test_features
+  TRIREME_BIN=${TRIREME_BIN:-$binary}
   choose_binary
   if [ "${1:-}" = --chaos ]; then
     shift
     ensure_packages ip:iproute2
-    build_chaos
+    build_without_test_features -p jepsen --bin chaos
     deploy/docker/chaos-context.sh "$target/release/chaos" target/chaos-image
     docker build --quiet --tag "${1:-trireme:dev}-chaos" --file deploy/docker/chaos.Dockerfile target/chaos-image
   fi
@@ -776,12 +811,28 @@ cmd_image() { ## image [--chaos] [TAG]: the container images (trireme:dev, and t
   docker build --quiet --tag "${1:-trireme:dev}-node" --build-arg "BASE=${1:-trireme:dev}" --file deploy/docker/node.Dockerfile target/node-image
 }
 
-cmd_cargo() { ## cargo …: cargo, once what it needs is installed
-  ensure_toolchain; wrap_rustc; cargo "$@"; }
+cmd_cargo() {
+  local packages line=" $* "
+  ensure_toolchain
+  wrap_rustc
+  line="${line%% -- *} "
+  mapfile -t packages < <(selected_packages "$@"; [[ $line != *' --workspace '* ]] || echo --workspace)
+  if [[ ${1:-} = @(build|check|clippy|test) && ${#packages[@]} != 0 && $line != *' '@(-r|--release|--profile|--manifest-path)[\ =]* ]]; then
+    if [ "$1" = test ] && starts_masters "${packages[@]}"; then choose_dev_binary; fi
+    set -- "$1" "${developer[@]}" "${@:2}"
+  fi
+  cargo "$@"
+}
 
-cmd_help() { ## help: this list
-  printf 'Usage: ./x COMMAND\n\n'
-  sed -nE 's/^cmd_[a-z]+\(\) \{ ## (.*)$/  \1/p' "$here/x"
+# Prints a section of the help: that of a command, or the list of all.
+cmd_help() {
+  declare -F "cmd_${1:-help}" >/dev/null || die "no such command: $1"
+  awk -v name="${1:-help}" '/^== / { is_shown = index($0 " ", " " name " "); next } is_shown' docs/reference/x.txt
+}
+
+asks_for_help() {
+  local line=" $* "
+  [[ "${line%% -- *} " = *' '@(-h|-help|--help)' '* ]]
 }
 
 # A clean checkout is built once: what incremental builds keep would only cost time.
@@ -789,8 +840,8 @@ cmd_help() { ## help: this list
 
 command=${1:-help}
 shift || true
-case $command in
-  -h | --help) cmd_help ;;
-  *) declare -F "cmd_$command" >/dev/null || { cmd_help >&2; die "no such command: $command"; }
-     "cmd_$command" "$@" ;;
-esac
+case $command in -h | --help) command=help ;; esac
+declare -F "cmd_$command" >/dev/null || { cmd_help >&2; die "no such command: $command"; }
+# The subcommands of these three print their own help.
+if asks_for_help "$@" && [[ $command != @(bench|cargo|machines) || $1 = -* ]]; then cmd_help "$command"; exit; fi
+"cmd_$command" "$@"

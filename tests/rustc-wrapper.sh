@@ -1,25 +1,15 @@
 #!/usr/bin/env bash
-# rustc for `./x test`: programs of tests are not optimised, while the libraries and binaries that they use are.
-# Cargo's profiles cannot say so: they hold for all targets of a package.
+# rustc for `./x`. It says what cargo's profiles cannot, because they hold for all targets of a package: test programs and the
+# libraries of build scripts are not optimized. They run for less time than that would take.
 # bash, for dash drops variables with a hyphen in their names, which cargo sets.
 shopt -s extglob
 case " $* " in
   # These compute for longer than they compile.
   *' --crate-name '@(format|linearizable_cross_check|model_check|rules)' '*) ;;
-  *' --test '*) set -- "$@" -C opt-level=0 -C debug-assertions=off -C debuginfo=0 -C strip=debuginfo ;;
+  # Level 0 would turn on debug assertions. The profile's own setting follows this one, and wins.
+  *' -C opt-level='*' --test '*)
+    set -- "$1" -C debug-assertions=off "${@:2}" -C opt-level=0 -C overflow-checks=on ;;
+  # The mark of [profile.release.build-override] in Cargo.toml.
+  *' -C codegen-units=15 '*) set -- "$@" -C opt-level=0 -C debug-assertions=off ;;
 esac
-
-# A crate's first build keeps no incremental data. CARGO_INCREMENTAL cannot say so: changing it compiles every crate again.
-arguments=("$@") incremental=
-for i in "${!arguments[@]}"; do
-  case ${arguments[i]} in
-    --out-dir) directory=${arguments[i + 1]} ;;
-    extra-filename=*) suffix=${arguments[i]#*=} ;;
-    incremental=*) [ "${arguments[i - 1]}" != -C ] || incremental=$i ;;
-  esac
-done
-if [ -n "$incremental" ] && [ ! -e "$directory/$CARGO_CRATE_NAME$suffix.d" ] &&
-  ! compgen -G "${arguments[incremental]#*=}/$CARGO_CRATE_NAME-*" >/dev/null; then
-  set -- "${arguments[@]:0:incremental-1}" "${arguments[@]:incremental+1}"
-fi
 exec ${TRIREME_OUTER_WRAPPER:+"$TRIREME_OUTER_WRAPPER"} "$@"

@@ -2,6 +2,8 @@
 # Compiles PACKAGE, trireme or jepsen, and puts its image's files into /base, for source.Dockerfile.
 set -euo pipefail
 export CARGO_HOME=/cache/cargo CARGO_TARGET_DIR=/cache/target XDG_CACHE_HOME=/cache
+# For jemalloc, as in ./x.
+export EXTRA_CFLAGS="-O2 -g0"
 
 jobs=$(deploy/build-jobs.sh)
 echo "the memory allows compiling on $jobs of $(nproc) cores"

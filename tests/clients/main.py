@@ -46,7 +46,7 @@ def passes(part: str) -> bool:
     try:
         PARTS[part][0]()
         variables = {name: value for name, value in os.environ.items() if name in ("PATH", "TRIREME_BIN", "TRIREME_CHAOS")}
-        variables |= {"HOME": work, "TMPDIR": work, "TRIREME_PLANTED_BUG": "none"}
+        variables |= {"HOME": work, "TMPDIR": work}
         code = subprocess.call([*ISOLATED, sys.executable, "-Bu", __file__, "--inside", part], env=variables, stdin=subprocess.DEVNULL)
     except OSError:
         traceback.print_exc()

@@ -30,8 +30,6 @@ def running() -> Iterator[None]:
 
 
 def build_image(tag: str, binary: str) -> None:
-    # A build with planted bugs does not start without the variable.
     shell(f"""cd '{TREE}/deploy/docker'
         ./context.sh '{binary}' ~/context
-        {{ cat Dockerfile; echo ENV TRIREME_PLANTED_BUG=none; }} >~/context/Dockerfile
-        docker build --tag {tag} ~/context""")
+        docker build --tag {tag} --file Dockerfile ~/context""")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# recorded.sh CARGO_OPTION...: each test function in README.md's record must fail with each of its bugs. The options select a build that has them.
+# Each test function in README.md's record must fail with each of its bugs.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 rows=$(sed -nE 's/^\| \S+::(\w+). \| (.+) \|$/\1 \2/p' tests/planted/README.md | tr -d ,)
@@ -8,7 +8,7 @@ rows=$(sed -nE 's/^\| \S+::(\w+). \| (.+) \|$/\1 \2/p' tests/planted/README.md |
 code=0
 while read -r test bugs; do
   for bug in $bugs; do
-    output=$(TRIREME_PLANTED_BUG=$bug ./x cargo test --locked "$@" --tests "$test" 2>&1 </dev/null) || true
+    output=$(TRIREME_PLANTED_BUG=$bug ./x cargo test --locked --workspace --tests "$test" 2>&1 </dev/null) || true
     if grep -q "$test \.\.\. FAILED" <<<"$output"; then
       echo "$test fails with $bug"
     else

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Cargo's runner for `./x test`. Every Rust test is in one group, and this runs those of a program that are in TRIREME_TEST_GROUPS.
-# It appends their names to the file TRIREME_TEST_LIST. TRIREME_TEST_PACKAGES leaves out all other crates.
+# It appends their names to the file TRIREME_TEST_LIST.
 #
 #   quick    ./x test --quick, and ./x test
 #   first    ./x test: clusters and sweeps that need no root, and no other program
+#   planted  they need planted bugs: ./x test in the developer's build, and ./x test --all
 #   second   ./x test --all
 #   idle     ./x test --all, in the processor time that the other tests leave
 #   nightly  ./x nightly durations
@@ -17,6 +18,7 @@ find_group() {
     # They need root or Python.
     raft-node/*_a_disk_that_is_really_full | server-kubelet/*::a_busy_mount_* | server-network/*/kernel::tests::* | \
       server-rule-planner/*/the_real_kernel_* | trireme-local/*::the_ports_of_a_stopped_process_*) group=second ;;
+    server-controllers/plans/panics::undecodable_object_*) group=planted ;;
     # They stage races of less than half a second.
     raft-node/clusters/*::@(a_quorum_that_is_late_once|survivors_of_a_killed_leader_do_not_stand|a_leader_that_loses_its_quorum_again)_* | \
       raft-node/clusters/*::@(a_member_whose_disk_went_back|a_majority_that_went_back)_*) group=nightly ;;
@@ -36,7 +38,6 @@ find_group() {
   esac
 }
 
-[[ -z ${TRIREME_TEST_PACKAGES:-} || ,$TRIREME_TEST_PACKAGES, = *,$CARGO_PKG_NAME,* ]] || exit 0
 # A documentation test has no harness.
 [[ $1 = */deps/* ]] || exec "$@"
 

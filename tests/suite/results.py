@@ -16,7 +16,7 @@ class Result(NamedTuple):
     detail: str
 
 
-def record(outcome: Literal["passed", "failed", "skipped"], test: str, detail: str = "") -> None:
+def record(outcome: Literal["passed", "failed", "skipped", "timed"], test: str, detail: str = "") -> None:
     if path := os.environ.get(VARIABLE):
         with open(path, "a") as file:
             file.write("\t".join(" ".join(field.split()) for field in (outcome, test, detail)) + "\n")

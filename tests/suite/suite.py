@@ -47,7 +47,8 @@ def step(name: str, command: list[str]) -> None:
     print(f"trireme: {name}", flush=True)
     earlier, begun = len(results.read()), time.monotonic()
     code, output = run(command)
-    recorded = results.read()[earlier:]
+    seconds = time.monotonic() - begun
+    recorded = [result for result in results.read()[earlier:] if result.outcome != "timed"]
     # Rust's harness, which takes a test that skipped for one that passed.
     counts = [int(count) for count in re.findall(r"^test result: \w+\. (\d+) passed;", output, re.MULTILINE)]
     failed = "".join(re.findall(r"^failures:\n((?:    .+\n)+)\ntest result", output, re.MULTILINE)).splitlines()
@@ -68,16 +69,28 @@ def step(name: str, command: list[str]) -> None:
         results.record("passed", name)
     if code and not (failed or crashed or anomalies or any(result.outcome == "failed" for result in recorded)):
         results.record("failed", name, f"exit code {code}")
-    print(f"trireme: {name}: {'FAILED' if code else 'done'} after {time.monotonic() - begun:.0f} s", flush=True)
+    print(f"trireme: {name}: {'FAILED' if code else 'done'} after {seconds:.0f} s", flush=True)
+    # Processes that outlive their parents, as the masters of some tests do, are not counted.
+    times = os.times()
+    results.record("timed", name, f"{seconds:.0f} {times.children_user + times.children_system:.0f}")
 
 
 def is_allowed(skip: results.Result, patterns: Iterable[str]) -> bool:
     return any(fnmatch.fnmatchcase(f"{skip.test}: {skip.detail}", pattern) for pattern in patterns)
 
 
+def print_times(found: list[results.Result]) -> None:
+    print(f"\n{'elapsed, s':>10} {'CPU, s':>7}  step")
+    for result in found:
+        if result.outcome == "timed":
+            elapsed, processor = result.detail.split()
+            print(f"{elapsed:>10} {processor:>7}  {result.test}")
+
+
 def report() -> bool:
-    """Prints each skip, each failure and the counts. Returns whether the run is green."""
+    """Prints each step's time, each skip, each failure and the counts. Returns whether the run is green."""
     found = results.read()
+    print_times(found)
     passed = sum(result.outcome == "passed" for result in found)
     failed = [result for result in found if result.outcome == "failed"]
     skipped = list(dict.fromkeys(result for result in found if result.outcome == "skipped"))

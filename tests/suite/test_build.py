@@ -23,22 +23,17 @@ class Build(unittest.TestCase):
             (root / name).write_text(f"{text}\n")
         return root
 
-    def test_both_tiers_compile_libraries_with_equal_features(self) -> None:
-        def libraries(*options: str) -> set[str]:
-            tree = output("cargo", "tree", "--locked", "--workspace", "--color=never", "--prefix=none", "--format={p} {f}", *options)
-            return {line.removesuffix("(*)").strip() for line in tree.splitlines()}
-
-        lines = (TREE / "tests/suite/second-tier-crates.txt").read_text().splitlines()
-        first = libraries(*(f"--exclude={line}" for line in lines if not line.startswith("#")))
-        self.assertEqual(first - libraries(), set(), "add what enables their other features to tests/features/Cargo.toml")
-
-    def test_only_a_crate_that_changed_keeps_incremental_data(self) -> None:
-        root = self.directory({"Cargo.toml": '[package]\nname = "a-b"\nedition = "2024"\n[workspace]', "src/lib.rs": ""})
-        variables = {"RUSTC_WRAPPER": str(TREE / "tests/rustc-wrapper.sh"), "TRIREME_OUTER_WRAPPER": "", "CARGO_INCREMENTAL": "1"}
-        for source, programs in [("pub fn a() {}", 0), ("pub fn b() {}", 2)]:
-            (root / "src/lib.rs").write_text(source)
-            output("cargo", "build", "-q", "--lib", "--tests", f"--manifest-path={root}/Cargo.toml", f"--target-dir={root}/t", **variables)
-            self.assertEqual(len(list(root.glob("t/debug/incremental/*"))), programs)
+    def test_the_wrapper_leaves_only_the_products_code_optimized(self) -> None:
+        for arguments, level, has_assertions in [
+            ("--crate-name a -C opt-level=3 -C codegen-units=1", "3", False),
+            ("--crate-name a -C opt-level=3 -C codegen-units=1 --test -C metadata=1", "0", False),
+            ("--crate-name a -C opt-level=s -C debug-assertions=on --test -C metadata=1", "0", True),
+            ("--crate-name model_check -C opt-level=3 --test -C metadata=1", "3", False),
+            ("--crate-name a -C opt-level=z -C codegen-units=15 -C metadata=1", "0", False),
+        ]:
+            passed = output(TREE / "tests/rustc-wrapper.sh", "echo", *arguments.split(), TRIREME_OUTER_WRAPPER="").split()
+            self.assertEqual([word for word in passed if word.startswith("opt-level=")][-1], f"opt-level={level}", arguments)
+            self.assertEqual("debug_assertions" in output("rustc", "--print=cfg", *passed).split(), has_assertions, arguments)
 
     def test_jobs_fit_the_lowest_memory_limit(self) -> None:
         for available_gib, cgroup, limits, jobs in [

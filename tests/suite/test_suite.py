@@ -34,15 +34,15 @@ class Report(unittest.TestCase):
         (cls.folder / "some.rs").write_text(RUST_TESTS.replace("%s", str(HERE.parent / "skip/src/lib.rs")))
         subprocess.run(["rustc", "--edition=2024", "--test", "-Awarnings", "-o", "some-1f", "some.rs"], cwd=cls.folder, check=True)
 
-    def report(self, *commands, ci):
-        """The exit code and the lines of the report on these steps."""
+    def report(self, *commands, ci, part=-1):
+        """The exit code and the lines of the report on these steps. Its part 0 has their times."""
         (self.folder / "results").write_text("")
         options = {"env": {**os.environ, "TRIREME_TEST_RESULTS": str(self.folder / "results"), "CI": "true" if ci else ""},
                    "cwd": self.folder, "capture_output": True, "text": True}
         for command in commands:
             subprocess.run([HERE / "suite.py", "step", "a step", "sh", "-c", command], check=True, **options)
         done = subprocess.run([HERE / "suite.py", "report"], **options)
-        return done.returncode, done.stdout.strip().splitlines()
+        return done.returncode, done.stdout.strip().split("\n\n")[part].splitlines()
 
     def test_a_skip_in_rust_is_counted_and_turns_ci_red(self):
         command, reason = "./some-1f --exact passes skips", "no-such-program is not installed"
@@ -79,6 +79,10 @@ class Report(unittest.TestCase):
                 command = f"CARGO_PKG_NAME={package} TRIREME_TEST_GROUPS={groups} {HERE}/groups.sh ./deps/model-1f pass fail"
                 code, lines = self.report(command, ci=True)
                 self.assertEqual((code, lines[-1]), (int(own in groups), f"1 passed, {int(own in groups)} failed, 0 skipped"), command)
+
+    def test_the_report_has_the_time_of_each_step(self):
+        _, lines = self.report("true", "false", ci=False, part=0)
+        self.assertRegex("\n".join(lines), r"\Aelapsed, s +CPU, s +step(\n +\d+ +\d+  a step){2}\Z")
 
     def test_a_run_without_tests_is_red(self):
         self.assertEqual(self.report("./some-1f nothing", ci=False), (1, ["0 passed, 0 failed, 0 skipped"]))

@@ -4,8 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-/// A command that runs the binary for something other than a master. A build with planted bugs has
-/// to be told that none is planted.
+/// A command that runs the binary for something other than a master. No bug is planted in it.
 pub(crate) fn command() -> Command {
     let mut command = Command::new(tests_e2e::cluster::binary());
     command.env(planted_bugs::VARIABLE, "none");

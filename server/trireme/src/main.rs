@@ -29,15 +29,7 @@ fn main() -> ExitCode {
     trireme_process::heap::PURGE.get_or_init(|| allocators::purge);
     trireme_pki::tls::install_provider();
     panic_boundary::install_hook();
-    let ready = if planted_bugs::ACTIVE && std::env::var_os(planted_bugs::VARIABLE).is_none() {
-        Err(anyhow::anyhow!(
-            "this build has bugs planted in it: {} must name one, or none",
-            planted_bugs::VARIABLE
-        ))
-    } else {
-        Ok(())
-    };
-    let Err(error) = ready.and_then(|()| cli::run()) else { exit(0) };
+    let Err(error) = cli::run() else { exit(0) };
     let _ = writeln!(std::io::stderr().lock(), "trireme: {error:#}");
     exit(if error.is::<trireme_master::Removed>() {
         trireme_master::Removed::EXIT_STATUS

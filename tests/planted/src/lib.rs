@@ -38,6 +38,14 @@ pub const ACTIVE: bool = cfg!(feature = "active");
 mod active {
     use crate::Bug;
 
+    /// Plants no bug.
+    ///
+    /// # Panics
+    /// When it is asked for one: a run without the bug would prove nothing.
+    pub fn plant(bug: Option<Bug>) {
+        assert!(bug.is_none(), "this build has no planted bugs: use ./x");
+    }
+
     /// Never: this build has no planted bugs.
     #[inline(always)]
     pub const fn is_planted(_bug: Bug) -> bool {

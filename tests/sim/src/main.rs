@@ -10,11 +10,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Parser;
-use planted_bugs::Bug;
+use planted_bugs::{Bug, plant};
 use tests_sim::overrides::PlanOverrides;
 use tests_sim::real;
 use tests_sim::sweep::shrink::{report, shrink};
-use tests_sim::sweep::world_kind::{WorldKind, plant};
+use tests_sim::sweep::world_kind::WorldKind;
 use tests_sim::sweep::{Sweep, SweepResult};
 use tests_sim::workloads;
 
@@ -46,7 +46,7 @@ struct Arguments {
     /// Worlds that run at the same time; by default as many as there are cores.
     #[arg(long)]
     threads: Option<usize>,
-    /// Plants this bug (needs a build with --features planted-bugs).
+    /// Plants this bug.
     #[arg(long)]
     bug: Option<String>,
     /// Leaves these faults of the seed out.
@@ -103,7 +103,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         Some(name) => Some(Bug::named(name).with_context(|| format!("there is no bug {name}"))?),
     };
     if bug.is_some() && !planted_bugs::ACTIVE {
-        bail!("this build has no planted bugs: build with --features planted-bugs");
+        bail!("this build has no planted bugs: use ./x sim");
     }
     match (arguments.seed, arguments.seeds, arguments.seconds) {
         (Some(seed), None, None) if arguments.alone => run_alone(arguments, seed, bug),

@@ -33,8 +33,9 @@ fn functions<'a>(script: &'a str, prefix: &str) -> BTreeSet<&'a str> {
 fn commands_in_no_tier(script: &str) -> Vec<String> {
     let is_in = |list: &str, name: &str| list.split(' ').any(|word| word == name);
     let commands = functions(script, "cmd_").into_iter().filter(|name| !is_in(TOOLS, name));
-    let verbs =
-        between(script, "## machines ", ":").split('|').filter(|verb| !is_in(MACHINE_TOOLS, verb));
+    let harness = read("tests/machines/main.py");
+    let verbs = harness.split("add_parser(\"").skip(1).filter_map(|rest| rest.split('"').next());
+    let verbs = verbs.filter(|verb| !is_in(MACHINE_TOOLS, verb));
 
     let calls =
         script.lines().filter(|line| line.contains(" attempt ") || line.contains(" step \""));

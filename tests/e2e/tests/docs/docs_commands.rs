@@ -11,11 +11,10 @@ use tests_e2e::pages::{self, root};
 
 /// The program that `./x` runs for a command, with its first arguments.
 fn program_of(command: &str, first: Option<&str>) -> Option<(PathBuf, Vec<String>)> {
-    // Cargo puts the workspace's programs one folder above those of tests. The binary under test
-    // may be of another profile.
+    // The harnesses are in the developer's build, whichever build this program is from.
     let beside = |name: &str| {
-        let own = std::env::current_exe().expect("this program").with_file_name("..").join(name);
-        if own.exists() { own } else { binary().with_file_name(name) }
+        let own = std::env::current_exe().expect("this program");
+        own.ancestors().nth(3).expect("cargo's target directory").join("debug").join(name)
     };
     match command {
         // Scripts in Python.
@@ -101,6 +100,32 @@ fn check(at: &str, line: &str) {
         }
         // Other programs, and text that is no command line.
         _ => {}
+    }
+}
+
+/// `./x COMMAND --help` builds nothing, so it has its own text, which must keep up with the program.
+#[test]
+fn the_help_of_x_has_the_options_of_its_programs() {
+    let long_options = |help: &[u8]| -> BTreeSet<String> {
+        let words = help.split(|byte| !byte.is_ascii_alphanumeric() && *byte != b'-');
+        let options = words.filter(|word| word.starts_with(b"--") && word.len() > 2);
+        options.map(|option| String::from_utf8_lossy(option).into_owned()).collect()
+    };
+    let local = "up down reset start stop add remove replace recover status renew logs";
+    for line in local.split(' ').chain(["chaos", "sim", "sweep", "sweep memory"]) {
+        let words = words(line);
+        let (program, before) = program_of(&words[0], None).expect("a program in Rust");
+        if !program.exists() {
+            tests_skip::skip(format_args!("{} is not built", program.display()));
+            continue;
+        }
+        let real = Command::new(program).args(before).args(&words[1..]).arg("-h").output();
+        let shown = Command::new(root().join("x")).args(&words).arg("--help").output();
+
+        let mut missing = long_options(&real.expect("it runs").stdout);
+        assert!(missing.remove("--help"), "{line} prints its help");
+        missing = &missing - &long_options(&shown.expect("./x runs").stdout);
+        assert!(missing.is_empty(), "docs/reference/x.txt lacks {missing:?} of ./x {line}");
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use planted_bugs::Bug;
+use planted_bugs::{Bug, plant};
 
 use crate::common::fault::ScheduledFault;
 use crate::overrides::PlanOverrides;
@@ -26,17 +26,6 @@ pub(super) struct PlanOutline {
     /// Each with the name of its kind.
     pub(super) faults: Vec<(&'static str, ScheduledFault)>,
     pub(super) workloads: Vec<(usize, u64)>,
-}
-
-/// Plants a bug for this thread, in builds that have planted bugs.
-///
-/// # Panics
-/// When a bug is given to a build without them.
-pub fn plant(bug: Option<Bug>) {
-    #[cfg(feature = "planted-bugs")]
-    planted_bugs::plant(bug);
-    #[cfg(not(feature = "planted-bugs"))]
-    assert!(bug.is_none(), "this build has no planted bugs: build with --features planted-bugs");
 }
 
 impl WorldKind<'_> {

@@ -98,6 +98,9 @@ fn panic_in_a_request_sets_its_key_aside() {
 
 #[test]
 fn undecodable_object_holds_back_its_owner_alone() {
+    if !planted_bugs::ACTIVE {
+        return tests_skip::skip("this build has no planted bugs");
+    }
     plant(Some(Bug::MarkedObjectsPanic));
     let owner = json!({"apiVersion": "v1", "kind": "Service", "name": "owner", "uid": "owner", "controller": true});
     let set = json!({"metadata": {"namespace": "n", "name": "panic-in-view", "uid": "bad", "ownerReferences": [owner]}});
