@@ -34,6 +34,7 @@ const LATE_ANSWERS: Finders = Finders { script: Some("late-answers"), ..NONE };
 const OUTAGES: Finders = Finders { script: Some("failover"), ..NONE };
 const DEPLOYMENTS: Finders = Finders { managers: Some("deployments"), ..NONE };
 const STATEFUL_SETS: Finders = Finders { managers: Some("stateful_sets"), ..NONE };
+const DEAD_NODE: Finders = Finders { managers: Some("dead_node"), ..NONE };
 const FAILOVER: Finders = Finders { managers: Some("failover"), ..NONE };
 const JOBS: Finders = Finders { managers: Some("jobs"), ..NONE };
 const EVICTIONS: Finders = Finders { managers: Some("evictions"), ..NONE };
@@ -123,6 +124,7 @@ bugs! {
     LivingOwnerForgotten, DEPLOYMENTS, "what is owned is collected though an owner of it lives";
     OrdinalTwice, STATEFUL_SETS, "a StatefulSet's pod gets a name that does not hold its ordinal, now and then";
     VolumeBoundTwice, STATEFUL_SETS, "the scheduler forgets the volumes that it has chosen, and overwrites their claims";
+    DeletedNodeReachable, DEAD_NODE, "a pod whose Node is deleted serves";
     FailoverBeforeFence, FAILOVER, "the leader replaces a pod when its agent should have stopped it, before the watchdog has";
     JobPodUncounted, JOBS, "a Job's pod loses its finalizer before it is counted, now and then";
     EvictionNotCharged, EVICTIONS, "an eviction checks its budget and takes nothing from it";

@@ -126,6 +126,7 @@ fn each_scenario_converges_whichever_member_leads() {
         "evictions",
         "quotas",
         "failover",
+        "dead_node",
         "undo",
         "rights",
     ] {

@@ -30,6 +30,7 @@ const SAMPLE: &[Bug] = &[
     Bug::OutdatedSnapshotOffered,
     Bug::BindingTwice,
     Bug::JobPodUncounted,
+    Bug::DeletedNodeReachable,
 ];
 
 /// Sweeps with each of these bugs until it is found.

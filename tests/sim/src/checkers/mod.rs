@@ -79,6 +79,10 @@ pub static ALL: &[Property] = &[
         name: "evictions keep to budgets",
         make: || Box::<kube::budgets::Budgets>::default(),
     },
+    Property {
+        name: "a dead node's pods stay out of their Services",
+        make: || Box::<kube::dead_endpoints::DeadEndpoints>::default(),
+    },
     Property { name: "quotas are never exceeded", make: || Box::<kube::quotas::Quotas>::default() },
     Property {
         name: "controllers at rest have no work",

@@ -8,7 +8,7 @@ use api_json::json;
 use api_kinds::core::failover::WITHIN;
 use raft_state::Snapshot;
 
-use super::scenario::{Call, PODS, Resource, Scenario};
+use super::scenario::{Call, PODS, Resource, Scenario, wait};
 use crate::common::cluster::Cluster;
 use crate::common::rng::Rng;
 use crate::common::tasks::WORLD;
@@ -20,8 +20,8 @@ static SCENARIO: Scenario = Scenario { name: "failover", nodes: 0, setup, act, w
 
 const SETS: Resource = ("apps", "statefulsets");
 const REPLICAS: u64 = 3;
-/// The longest pause between two looks at the cluster.
-const PAUSE_US: u64 = 200_000;
+/// Who waits, in the report of a world that does not end.
+const WAITER: &str = "the stopped node";
 
 pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
     let switches = [0, 1]
@@ -36,7 +36,7 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
 /// The node comes back around the time of the leader's decision, or only when all pods serve on the
 /// other.
 async fn stop_a_node(mut user: User, switches: [Arc<AtomicBool>; 2]) {
-    wait(&mut user, waits_for).await;
+    wait(&mut user, WAITER, waits_for).await;
     let number = user.rng.index(switches.len());
     switches[number].store(true, Ordering::Relaxed);
     if user.rng.permille(500) {
@@ -46,22 +46,12 @@ async fn stop_a_node(mut user: User, switches: [Arc<AtomicBool>; 2]) {
         let has_left = |seen: &Snapshot| {
             SCENARIO.unless(PODS, seen, |pod| pod.spec["nodeName"] != name.as_str())
         };
-        wait(&mut user, |seen| has_left(seen).or_else(|| waits_for(seen))).await;
+        wait(&mut user, WAITER, |seen| has_left(seen).or_else(|| waits_for(seen))).await;
     }
     switches[number].store(false, Ordering::Relaxed);
     user.cluster.clock.sleep(2_000_000).await;
-    wait(&mut user, waits_for).await;
+    wait(&mut user, WAITER, waits_for).await;
     user.cluster.with_history(|history| history.busy -= 1);
-}
-
-async fn wait(user: &mut User, reason: impl Fn(&Snapshot) -> Option<String>) {
-    while let Some(why) =
-        user.read().map_or(Some("no member serves".to_owned()), |seen| reason(&seen))
-    {
-        user.cluster
-            .with_history(|history| history.waits_for.insert("the stopped node".to_owned(), why));
-        user.pause(PAUSE_US).await;
-    }
 }
 
 fn setup(_: &mut Rng) -> Vec<Call> {

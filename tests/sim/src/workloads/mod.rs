@@ -4,6 +4,7 @@ pub mod bank;
 mod compaction;
 mod cron_jobs;
 mod daemon_sets;
+pub(crate) mod dead_node;
 pub mod deployments;
 mod epochs;
 pub(crate) mod evictions;
@@ -182,6 +183,14 @@ pub static ALL: &[Workload] = &[
         most: 3,
         needs: Needs::Stores,
         start: objects::start_slow,
+    },
+    // It runs only when it is named: it waits for ten pods before anything happens.
+    Workload {
+        name: "dead_node",
+        chance_permille: 0,
+        most: 1,
+        needs: Needs::Managers,
+        start: dead_node::start,
     },
 ];
 

@@ -39,6 +39,17 @@ pub struct Scenario {
     pub waits_for: fn(&Snapshot) -> Option<String>,
 }
 
+/// Waits until `reason` gives none. A world that does not end reports the last one for `waiter`.
+pub async fn wait(user: &mut User, waiter: &str, reason: impl Fn(&Snapshot) -> Option<String>) {
+    while let Some(why) =
+        user.read().map_or(Some("no member serves".to_owned()), |seen| reason(&seen))
+    {
+        user.cluster.with_history(|history| history.waits_for.insert(waiter.to_owned(), why));
+        user.pause(PAUSE_US).await;
+    }
+    user.cluster.with_history(|history| history.waits_for.remove(waiter));
+}
+
 impl Scenario {
     /// Starts the nodes and the users.
     pub fn start(&'static self, cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
@@ -67,17 +78,8 @@ impl Scenario {
                 drop(user.call(&address, verb).await);
             }
         }
-        while let Some(why) =
-            user.read().map_or(Some("no member serves".to_owned()), |seen| (self.waits_for)(&seen))
-        {
-            user.cluster
-                .with_history(|history| history.waits_for.insert(self.name.to_owned(), why));
-            user.pause(PAUSE_US).await;
-        }
-        user.cluster.with_history(|history| {
-            history.waits_for.remove(self.name);
-            history.busy -= 1;
-        });
+        wait(&mut user, self.name, self.waits_for).await;
+        user.cluster.with_history(|history| history.busy -= 1);
     }
 
     async fn set_up(&self, user: &mut User) {
@@ -100,7 +102,8 @@ impl Scenario {
     }
 
     pub fn address(&self, (group, plural): Resource, name: &str) -> Address {
-        let is_global = matches!(plural, "namespaces" | "persistentvolumes" | "storageclasses");
+        let is_global =
+            matches!(plural, "namespaces" | "nodes" | "persistentvolumes" | "storageclasses");
         Address {
             group,
             plural,

@@ -103,6 +103,25 @@ async fn a_budget_lets_as_many_go_as_it_allows() {
 }
 
 #[tokio::test]
+async fn a_pod_that_the_budget_has_lost_with_its_node_is_not_charged() {
+    for (case, node, ready, reason, healthy, code) in [
+        ("a live node", "n1", "True", "KubeletReady", 2, 429),
+        ("a dead node", "n1", "Unknown", "NodeUnreachable", 2, 201),
+        ("a dead node, and a budget that is short", "n1", "Unknown", "NodeUnreachable", 1, 429),
+        ("a deleted Node", "another", "True", "KubeletReady", 2, 201),
+    ] {
+        let server = server().await;
+        let status = json!({"conditions": [{"type": "Ready", "status": ready, "reason": reason}]});
+        let node = json!({"metadata": {"name": node}, "status": status});
+        server.post("/api/v1/nodes", &node).await.ok();
+        pod(&server, "a", "Running", "True").await;
+        let status = json!({"currentHealthy": healthy, "desiredHealthy": 2});
+        budget(&server, "pdb", &json!({"minAvailable": 2}), &status).await;
+        assert_eq!(evict(&server, "a", &json!({})).await.code.as_u16(), code, "{case}");
+    }
+}
+
+#[tokio::test]
 async fn a_refusal_says_what_the_budget_lacks() {
     let server = server().await;
     pod(&server, "a", "Running", "True").await;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use api_json::Value;
+use api_kinds::core::serving;
 use api_kinds::equality::same;
 use api_kinds::pod::POD;
 use api_kinds::policy::POD_DISRUPTION_BUDGET;
@@ -16,7 +17,7 @@ use api_types::{ConditionStatus, ListOf, MapOf, Null, Time, View as _, typed};
 
 use super::ownership::Workload;
 use super::scale::Scale;
-use crate::objects::{Meta, NodeExt, Owner, Pod, amount};
+use crate::objects::{Meta, Owner, Pod, amount};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
 type Budget<'a> = Workload<'a, PodDisruptionBudget>;
@@ -34,7 +35,7 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&POD_DISRUPTION_BUDGET) {
         return vec![change.key.clone()];
     }
-    if change.differs(Node::is_unreachable) {
+    if change.differs(serving::is_unreachable) {
         return view
             .pods
             .on_node(&change.key.name)
@@ -247,7 +248,7 @@ fn compute_status(
             Some(_) => events.push(not_deleted(budget, pod)),
             None => {}
         }
-        healthy += i64::from(pod.ready_since_us.is_some() && !view.is_unreachable(pod));
+        healthy += i64::from(view.serves(pod));
     }
     plan.remember(observed);
     // A budget without pods allows nothing: the first ones may come before the next look.

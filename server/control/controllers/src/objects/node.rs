@@ -1,17 +1,12 @@
 //! The fields of a Node that several controllers read.
 
 use api_kinds::core::failover;
+use api_kinds::core::serving::SUSPECTED;
 use api_types::ConditionStatus;
 use api_types::core::Node;
 
 /// The label with a node's zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
-
-/// The reason of the condition Ready from the fast detection of a dead node until the end of its
-/// grace period.
-pub const SUSPECTED: &str = "NodeUnreachable";
-/// Its reason from then on.
-pub const STOPPED_REPORTING: &str = "NodeStatusUnknown";
 
 /// What controllers conclude from a Node.
 pub trait NodeExt {
@@ -21,10 +16,6 @@ pub trait NodeExt {
     /// Whether it is Unknown although its grace period has not ended. Nothing irreversible may
     /// follow from that.
     fn is_suspected(&self) -> bool;
-
-    /// Whether the masters have lost contact with it, within its grace period or after it. Its pods
-    /// then get no traffic.
-    fn is_unreachable(&self) -> bool;
 
     /// Whether it has reported that it is not ready, or has been silent for its grace period.
     fn is_unready(&self) -> bool {
@@ -52,13 +43,6 @@ impl NodeExt for Node {
         let ready = self.status().conditions().condition("Ready");
         ready.is_some_and(|ready| {
             ready.status() == Some(ConditionStatus::Unknown) && ready.reason() == SUSPECTED
-        })
-    }
-
-    fn is_unreachable(&self) -> bool {
-        self.status().conditions().condition("Ready").is_some_and(|ready| {
-            ready.status() == Some(ConditionStatus::Unknown)
-                && [SUSPECTED, STOPPED_REPORTING].contains(&ready.reason())
         })
     }
 

@@ -42,7 +42,7 @@ use self::indexes::Indexes;
 use self::kinds::{Kinds, split_storage_key};
 use self::roles::Roles;
 use crate::aggregated_cache::AggregatedCache;
-use crate::objects::{Deployment, LazyObject, Meta, NodeExt, Owner, Pod, ReplicaSet};
+use crate::objects::{Deployment, LazyObject, Meta, Owner, Pod, ReplicaSet};
 use crate::{Change, Key, NodeSettings};
 
 /// Kind and key of an object.
@@ -487,11 +487,10 @@ impl View {
                 .is_some_and(|meta| meta.deleting)
     }
 
-    /// Whether the masters have lost a pod's node. The pod's own condition says so only after the
-    /// grace period.
-    pub fn is_unreachable(&self, pod: &Pod) -> bool {
-        self.body::<api_types::core::Node>(&Key::new("", &*pod.node))
-            .is_some_and(NodeExt::is_unreachable)
+    /// Whether a pod [serves](api_kinds::core::serving). One that is terminating may still do so.
+    pub fn serves(&self, pod: &Pod) -> bool {
+        let node = self.body(&Key::new("", &*pod.node));
+        core::serving::serves(pod.ready_since_us.is_some(), &pod.node, node)
     }
 
     /// A complete object, read from the state: for kinds that are not cached.

@@ -144,6 +144,34 @@ fn a_short_outage_changes_endpoints_and_no_pod() {
 }
 
 #[test]
+fn the_pods_of_a_deleted_node_do_not_serve() {
+    for was_suspected in [true, false] {
+        let cluster = cluster_of(&["a1", "a2"]);
+        for (name, node, ip) in [("alive", "a1", "10.0.0.1"), ("dead", "a2", "10.0.0.2")] {
+            cluster.add_pod(name, node, json!({}));
+            cluster.start_pod(name, ip);
+        }
+        let service = json!({"selector": {"app": "web"}, "ports": [{"port": 80}]});
+        cluster.create("services/web", json!({"spec": service}));
+        let budget = json!({"selector": {}, "minAvailable": 1});
+        cluster.create("poddisruptionbudgets/web", json!({"spec": budget}));
+
+        if was_suspected {
+            let conditions = suspected_conditions(Node::of(&cluster.get("nodes/a2")), 0);
+            cluster.set_status("nodes/a2", json!({"conditions": conditions.json()}));
+        }
+        cluster.delete("nodes/a2");
+
+        let slices = cluster.list("endpointslices");
+        let endpoints = items(&slices[0], "endpoints").iter();
+        let serving = endpoints.filter(|endpoint| endpoint["conditions"]["serving"] == true);
+        let names: Vec<_> = serving.map(|it| it["targetRef"]["name"].clone()).collect();
+        assert_eq!(names, ["alive"]);
+        assert_eq!(cluster.get("poddisruptionbudgets/web")["status"]["disruptionsAllowed"], 0);
+    }
+}
+
+#[test]
 fn budgets_and_scale_downs_spare_the_last_reachable_pod() {
     let cluster = cluster_of(&["a1", "a2"]);
     for (name, node, ip) in [("alive", "a1", "10.0.0.1"), ("dead", "a2", "10.0.0.2")] {

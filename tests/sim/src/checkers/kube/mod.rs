@@ -5,6 +5,7 @@ pub mod bindings;
 pub mod budgets;
 pub mod capacity;
 pub mod claims;
+pub mod dead_endpoints;
 pub mod deployments;
 pub mod garbage;
 pub mod job_counts;

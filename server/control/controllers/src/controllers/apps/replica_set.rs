@@ -206,7 +206,7 @@ fn rank(view: &View, pods: &mut [&Pod], related: &BTreeMap<&str, usize>) {
                 Phase::Unknown => 1,
                 _ => 2,
             },
-            pod.ready() && !view.is_unreachable(pod),
+            pod.active() && view.serves(pod),
             pod.deletion_cost,
             std::cmp::Reverse(related.get(&*pod.node).copied()),
             // Of two that serve, the younger; of two that restart, the one that does so more often.

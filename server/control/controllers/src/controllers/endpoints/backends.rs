@@ -6,7 +6,7 @@ use api_types::core::{IPFamily, Node, ObjectReference, Protocol, Service, Servic
 use api_types::discovery::{AddressType, EndpointPort};
 use api_types::{Field, MapOf, View as _, typed};
 
-use crate::objects::{NodeExt, Object, Pod, node};
+use crate::objects::{Object, Pod, node};
 use crate::{Key, View};
 
 /// The backends of one address family.
@@ -80,14 +80,14 @@ pub(super) fn by_family<'a>(
     let backend = |pod: &'a Pod, address_type: AddressType| {
         let mut addresses = [&*pod.ip, &*pod.second_ip].into_iter();
         let host = view.body::<Node>(&Key::new("", &*pod.node));
-        let is_reachable = !host.is_some_and(Node::is_unreachable);
+        let is_serving = view.serves(pod);
         Some(Backend {
             pod,
             address: addresses.find(|ip| {
                 !ip.is_empty() && ip.contains(':') == (address_type == AddressType::IPv6)
             })?,
-            is_ready: publishes_all || (is_reachable && pod.ready()),
-            is_serving: is_reachable && pod.ready_since_us.is_some(),
+            is_ready: publishes_all || (is_serving && pod.active()),
+            is_serving,
             hostname: pod
                 .dns_name
                 .as_deref()

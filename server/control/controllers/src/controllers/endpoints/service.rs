@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 
 use api_kinds::core::endpoints::ENDPOINTS;
 use api_kinds::core::service::SERVICE;
+use api_kinds::core::serving;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_types::core::{Node, Service, ServiceType};
 
 use super::full_slices::FullSlices;
 use super::{backends, hints, slices, subsets};
 use crate::objects::service::SERVICE_NAME;
-use crate::objects::{NodeExt, Pod, node};
+use crate::objects::{Pod, node};
 use crate::{Change, Controller, Index, Key, Now, Plan, View};
 
 pub(crate) static CONTROLLER: Controller =
@@ -58,9 +59,9 @@ fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.differs(hints::weight) {
         keys.extend(view.keys(Index::TopologyAwareServices).cloned());
     }
-    if change
-        .differs(|node: &Node| (node.metadata().labels().get(node::ZONE), node.is_unreachable()))
-    {
+    if change.differs(|node: &Node| {
+        (node.metadata().labels().get(node::ZONE), serving::is_unreachable(node))
+    }) {
         keys.extend(
             view.pods
                 .on_node(&change.key.name)

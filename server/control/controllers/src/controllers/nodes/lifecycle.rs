@@ -3,6 +3,7 @@
 
 use api_kinds::core::lease::LEASE;
 use api_kinds::core::node::NODE;
+use api_kinds::core::serving::{STOPPED_REPORTING, SUSPECTED};
 use api_kinds::pod::POD;
 use api_types::coordination::Lease;
 use api_types::core::{Node, NodeCondition, NodeStatus, PodCondition};
@@ -11,7 +12,6 @@ use api_types::{AnyCondition, ConditionStatus, ListOf, MapOf, fill, typed};
 use super::taints;
 use crate::controllers::pod_disruption::set_condition;
 use crate::now::STORE_PROBE;
-use crate::objects::node::{STOPPED_REPORTING, SUSPECTED};
 use crate::objects::{NodeExt, Object};
 use crate::{Change, Controller, Intent, Key, Now, Plan, View};
 
