@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use api_json::Value;
-use api_kinds::core::endpoints::ENDPOINTS;
 use api_rest::loopback::{Address, Caller, EventReport, Verb};
 use api_rest::{Status, StatusReason};
 use api_types::certificates::CertificateSigningRequest;
@@ -86,21 +85,6 @@ fn permits(executor: &Executor, group: &[Intent]) -> u32 {
     (1 + bytes / PERMIT_BYTES).min(PERMITS_MAX) as u32
 }
 
-/// The controller that sends a group in Kubernetes, where Endpoints and EndpointSlices have one
-/// each.
-fn writer<'a>(controller: &'a str, group: &[Intent]) -> &'a str {
-    match group.first() {
-        Some(
-            Intent::Create { target, .. }
-            | Intent::Patch { target, .. }
-            | Intent::Delete { target, .. },
-        ) if controller == "endpointslice-controller" && target.plural == ENDPOINTS.plural => {
-            "endpoint-controller"
-        }
-        _ => controller,
-    }
-}
-
 /// The outcome of a group of intents.
 struct Sent {
     /// The highest revision of the writes that succeeded.
@@ -112,7 +96,7 @@ struct Sent {
 /// Sends the intents of a group in order, up to the first error: events report only what succeeded.
 async fn send_group(executor: &Executor, row: usize, component: &str, group: Vec<Intent>) -> Sent {
     let _permit = executor.permits[row].acquire_many(permits(executor, &group)).await;
-    let caller = executor.controller_caller(writer(component, &group));
+    let caller = executor.controller_caller(component);
     let mut revision = 0;
     let mut created = None;
     for mut intent in group {
@@ -413,6 +397,8 @@ async fn send(
 
 #[cfg(test)]
 mod tests {
+    use api_kinds::core::endpoints::ENDPOINTS;
+
     use super::*;
 
     #[test]

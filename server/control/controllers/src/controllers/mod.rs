@@ -86,7 +86,8 @@ pub static ALL: &[&Controller] = &[
     &devices::release::CONTROLLER,
     &devices::taint_eviction::CONTROLLER,
     &devices::taint_rule_status::CONTROLLER,
-    &endpoints::service::CONTROLLER,
+    &endpoints::service::SLICE_CONTROLLER,
+    &endpoints::service::ENDPOINTS_CONTROLLER,
     &endpoints::mirroring::CONTROLLER,
     // Before the garbage collector, which deletes what it warns of.
     &garbage::owner_references::CONTROLLER,

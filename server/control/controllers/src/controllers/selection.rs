@@ -15,8 +15,6 @@ pub const SERVICE_ACCOUNTS: &str = "serviceaccount-controller";
 pub const POLICY_STATUS: &str = "validatingadmissionpolicy-status-controller";
 /// Marks silent nodes. A master's own detection of dead ones is turned off with it.
 pub const NODE_LIFECYCLE: &str = "node-lifecycle-controller";
-const ENDPOINTS: &str = "endpoints-controller";
-const ENDPOINT_SLICES: &str = "endpointslice-controller";
 
 /// A controller of kube-controller-manager: its name, its alias if it has one, and those of [`ALL`]
 /// that do its work.
@@ -36,8 +34,8 @@ static NAMES: &[Row] = &[
     ("deployment-controller", Some("deployment"), &[&apps::deployment::CONTROLLER]),
     ("device-taint-eviction-controller", None, &[&devices::taint_eviction::CONTROLLER, &devices::taint_rule_status::CONTROLLER]),
     ("disruption-controller", Some("disruption"), &[&disruption::CONTROLLER, &pod_disruption::STALE]),
-    (ENDPOINTS, Some("endpoint"), &[]),
-    (ENDPOINT_SLICES, Some("endpointslice"), &[]),
+    ("endpoints-controller", Some("endpoint"), &[&endpoints::service::ENDPOINTS_CONTROLLER]),
+    ("endpointslice-controller", Some("endpointslice"), &[&endpoints::service::SLICE_CONTROLLER]),
     ("endpointslice-mirroring-controller", Some("endpointslicemirroring"), &[&endpoints::mirroring::CONTROLLER]),
     ("ephemeral-volume-controller", Some("ephemeral-volume"), &[&storage::ephemeral::CONTROLLER]),
     ("garbage-collector-controller", Some("garbagecollector"), &[&garbage::owner_references::CONTROLLER, &garbage::collector::CONTROLLER, &garbage::aggregated::CONTROLLER]),
@@ -156,18 +154,9 @@ impl Selection {
 
     /// The controllers that run, in the order of [`ALL`].
     pub fn controllers(&self) -> Vec<&'static Controller> {
-        let chosen = |controller: &'static Controller| match ptr::eq(
-            controller,
-            &endpoints::service::CONTROLLER,
-        ) {
-            true => endpoints::service::writer_of(
-                self.includes(ENDPOINT_SLICES),
-                self.includes(ENDPOINTS),
-            ),
-            false => {
-                flag_name(controller).is_none_or(|name| self.includes(name)).then_some(controller)
-            }
+        let is_chosen = |controller: &&'static Controller| {
+            flag_name(controller).is_none_or(|name| self.includes(name))
         };
-        ALL.iter().copied().filter_map(chosen).collect()
+        ALL.iter().copied().filter(is_chosen).collect()
     }
 }

@@ -8,6 +8,7 @@
 //! Controllers only read the view, so a panic in one leaves nothing half changed. Its key is set
 //! aside with a back-off and a Warning event.
 
+mod in_flight;
 mod missed_work;
 mod throttle;
 
@@ -19,6 +20,7 @@ use panic_boundary::{Backoff, Panic, Part, contain};
 use planted_bugs::planted_panic;
 use raft_state::{Event, Revision, Snapshot};
 
+use self::in_flight::{BACKOFF_MAX_US, InFlight, NextRun};
 pub use self::missed_work::MissedWork;
 use self::throttle::Throttle;
 use crate::controllers::ALL;
@@ -27,12 +29,6 @@ use crate::timers::{self, Carried, TimerAge, Timers};
 use crate::view::{ObjectRef, id_of};
 use crate::{Answers, Change, Controller, Intent, Key, Moment, Now, Plan, Refusal, View};
 
-/// The first backoff after a failure; it doubles with each one, as in Kubernetes' rate-limiting
-/// queues.
-const BACKOFF_MIN_US: i64 = 5_000;
-/// The longest backoff: a failure that lasts costs one attempt a minute.
-const BACKOFF_MAX_US: i64 = 60_000_000;
-
 /// When the wall clock has gained so much on the steady one, all timers fire: some stand for a time
 /// of day.
 const CLOCK_JUMP_US: i64 = 1_000_000;
@@ -40,15 +36,6 @@ const CLOCK_JUMP_US: i64 = 1_000_000;
 /// The most objects listed, and keys examined, in one call of [`Runner::next`]: the scheduler runs
 /// between two calls.
 const PAGE_MAX: usize = 1024;
-/// The most plans of one controller in flight: enough for their writes to share log entries. Each
-/// controller has its own, so that one whose requests hang in a webhook holds up no other, as that
-/// which publishes the webhook's endpoints.
-const IN_FLIGHT_MAX: usize = 64;
-/// A plan counts once more for each so many bytes of its largest body, which bounds those in flight
-/// to about 8 MiB. The pods of one plan share their template.
-const PLAN_WEIGHT_BYTES: usize = 128 << 10;
-/// The most that a plan counts: one that hangs in a webhook leaves room for others.
-const PLAN_WEIGHT_MAX: usize = IN_FLIGHT_MAX / 4;
 
 /// The namespace of keys that stand for a change that a controller's `wakes` has panicked on. Their
 /// name is a storage key.
@@ -120,10 +107,7 @@ pub struct Runner {
     controllers: Vec<&'static Controller>,
     view: View,
     ready: BTreeSet<Item>,
-    /// Their plans are being carried out, and have these weights.
-    in_flight: BTreeMap<Item, usize>,
-    /// The sum of those for each controller.
-    in_flight_weights: Vec<usize>,
+    in_flight: InFlight,
     /// Items that wait until the plan of another one is carried out, by that other one.
     blocked: BTreeMap<Item, BTreeSet<Item>>,
     /// Items that wait until the view includes this revision.
@@ -175,8 +159,7 @@ impl Runner {
             controllers: controllers.to_vec(),
             view,
             ready: BTreeSet::new(),
-            in_flight: BTreeMap::new(),
-            in_flight_weights: vec![0; controllers.len()],
+            in_flight: InFlight::new(controllers.len()),
             blocked: BTreeMap::new(),
             awaiting: BTreeMap::new(),
             deferred: BTreeSet::new(),
@@ -370,7 +353,7 @@ impl Runner {
     }
 
     fn wake(&mut self, item: Item) {
-        if !self.in_flight.contains_key(&item) {
+        if !self.in_flight.defer_wake(&item) {
             self.ready.insert(item);
         }
     }
@@ -441,10 +424,7 @@ impl Runner {
                 continue;
             }
             let largest_bytes = plan.intents.iter().map(Intent::body_bytes).max().unwrap_or(0);
-            let weight = (1 + largest_bytes / PLAN_WEIGHT_BYTES).min(PLAN_WEIGHT_MAX);
-            self.in_flight_weights[item.0] += weight;
-            self.in_flight_weights[item.0] -=
-                self.in_flight.insert(item.clone(), weight).unwrap_or(0);
+            self.in_flight.begin(item.clone(), largest_bytes);
             found = Some(PendingPlan { controller, row: item.0, key: item.1, plan });
             break;
         }
@@ -465,7 +445,7 @@ impl Runner {
         let dependencies = contain(Part::Controller, || self.dependencies(controller, &item.1));
         let dependencies =
             dependencies.map_err(|panic| self.set_aside(item.clone(), panic)).ok()?;
-        if let Some(other) = dependencies.iter().find(|other| self.in_flight.contains_key(other)) {
+        if let Some(other) = dependencies.iter().find(|other| self.in_flight.contains(other)) {
             self.blocked.entry(other.clone()).or_default().insert(item.clone());
             return None;
         }
@@ -492,7 +472,7 @@ impl Runner {
     /// Takes the first ready item whose controller has room for another plan.
     fn pop_ready(&mut self) -> Option<Item> {
         let mut item = self.ready.first()?;
-        while self.in_flight_weights[item.0] >= IN_FLIGHT_MAX {
+        while !self.in_flight.has_room(item.0) {
             item = self.ready.range((item.0 + 1, Key::default())..).next()?;
         }
         self.ready.take(&item.clone())
@@ -545,7 +525,9 @@ impl Runner {
     /// Reports the result of a plan, at a time of the steady clock.
     pub fn done(&mut self, row: usize, key: Key, done: PlanResult, steady_us: i64) {
         let item = (row, key);
-        self.in_flight_weights[row] -= self.in_flight.remove(&item).unwrap_or(0);
+        let earlier_failures = self.failures.get(&item).copied().unwrap_or(0);
+        let failures = if done.failed { earlier_failures.saturating_add(1) } else { 0 };
+        let next_run = self.in_flight.end(&item, failures);
         for waiting in self.blocked.remove(&item).unwrap_or_default() {
             self.wake(waiting);
         }
@@ -564,15 +546,15 @@ impl Runner {
         if self.set_aside.get(&item).is_some_and(|aside| aside.is_retried) {
             self.set_aside.remove(&item);
         }
+
         if done.failed {
-            let failures = self.failures.entry(item.clone()).or_insert(0);
-            let backoff_us = (BACKOFF_MIN_US << (*failures).min(20)).min(BACKOFF_MAX_US);
-            *failures += 1;
-            self.wake_at(item, steady_us + backoff_us);
+            self.failures.insert(item.clone(), failures);
         } else {
             self.failures.remove(&item);
-            // A plan may be the first of several steps, and the object may have changed meanwhile.
-            self.ready.insert(item);
+        }
+        match next_run {
+            NextRun::Now => self.wake(item),
+            NextRun::AfterUs(backoff_us) => self.wake_at(item, steady_us + backoff_us),
         }
     }
 
@@ -592,7 +574,7 @@ impl Runner {
             .chain(self.blocked.values().flatten())
             .for_each(|(row, _)| depths[*row].ready += 1);
         self.deferred.iter().for_each(|(_, (row, _))| depths[*row].ready += 1);
-        self.in_flight.keys().for_each(|(row, _)| depths[*row].in_flight += 1);
+        self.in_flight.items().for_each(|(row, _)| depths[*row].in_flight += 1);
         let panicking = self.set_aside.keys().filter(|item| !self.failures.contains_key(item));
         self.failures.keys().chain(panicking).for_each(|(row, _)| depths[*row].failing += 1);
         depths

@@ -90,6 +90,28 @@ fn timer_ends_with_its_object() {
 }
 
 #[test]
+fn a_change_during_a_failing_plan_does_not_wait_for_the_backoff() {
+    static PROBES: Controller = Controller::new(
+        "probes",
+        |_, change| vec![change.key.clone()],
+        |_, _, _| Plan::of([Intent::ProbeStore]),
+    );
+    let namespace = json!({"metadata": {"name": "a"}});
+    for is_changed in [false, true] {
+        let objects = [("core/namespaces/a".to_owned(), namespace.clone())];
+        let mut runner = Runner::with_controllers(view(&objects), &[&PROBES]);
+        let pending = runner.next(Moment::default()).expect("a plan");
+        if is_changed {
+            let key = "/registry/core/namespaces/a";
+            runner.on_event(&tests_solo::event(key, namespace.to_string(), 10, false));
+        }
+        let failure = PlanResult { failed: true, ..PlanResult::default() };
+        runner.done(pending.row, pending.key, failure, 0);
+        assert_eq!(runner.next(Moment::default()).is_some(), is_changed);
+    }
+}
+
+#[test]
 fn check_at_rest_finds_a_missing_timer() {
     const DUE_US: i64 = 60_000_000;
     static WAITS: Controller = Controller::new(

@@ -53,6 +53,28 @@ fn endpoints_follow_labels_selectors_and_readiness() {
 }
 
 /// A slice of the Service `web` as Velero restores it: with its labels, and without its owner.
+#[test]
+fn slices_do_not_wait_for_endpoints_that_are_refused() {
+    let cluster = cluster_with_pods(&["a", "b"]);
+    cluster.create("services/web", service());
+    let rule = json!({"apiGroups": [""], "apiVersions": ["*"], "operations": ["UPDATE"],
+        "resources": ["endpoints"]});
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": "false"}]});
+    cluster.create("validatingadmissionpolicies/frozen", json!({"spec": policy}));
+    let binding = json!({"policyName": "frozen", "validationActions": ["Deny"]});
+    cluster.create("validatingadmissionpolicybindings/frozen", json!({"spec": binding}));
+
+    cluster.delete("pods/web-1");
+    cluster.pass(120);
+    cluster.delete("pods/web-2");
+
+    assert_eq!(each(&cluster, "/addresses/0").len(), 0);
+    assert_eq!(items(&cluster.get("endpoints/web")["subsets"][0], "addresses").len(), 2);
+    assert_ne!(cluster.events("FailedToUpdateEndpoint").len(), 0);
+    assert_eq!(cluster.events("FailedToUpdateEndpointSlices").len(), 0);
+}
+
 fn ownerless_slice(manager: &str, address: &str) -> Value {
     let labels = json!({"kubernetes.io/service-name": "web", "endpointslice.kubernetes.io/managed-by": manager});
     json!({"metadata": {"labels": labels}, "addressType": "IPv4", "endpoints": [{"addresses": [address]}]})

@@ -1,5 +1,7 @@
-//! The controller of a Service's EndpointSlices and Endpoints. One selection of its pods serves
-//! both.
+//! The two controllers of a Service: one for its EndpointSlices, and one for its Endpoints.
+//!
+//! Traffic is routed by the slices. With one plan for both, a webhook that hangs on Endpoints would
+//! keep a deleted pod in its slice.
 
 use std::collections::BTreeSet;
 
@@ -13,113 +15,66 @@ use super::full_slices::FullSlices;
 use super::{backends, hints, slices, subsets};
 use crate::objects::service::SERVICE_NAME;
 use crate::objects::{Pod, node};
-use crate::{Change, Controller, Index, Key, Now, Plan, View};
+use crate::{Change, Controller, Index, Intent, Key, Now, Plan, View};
 
-pub(crate) static CONTROLLER: Controller =
-    Controller::new("endpointslice-controller", wakes, reconcile).of(&SERVICE);
-static SLICES_ALONE: Controller =
-    Controller::new("endpointslice-controller", wakes, reconcile_slices).of(&SERVICE);
-static ENDPOINTS_ALONE: Controller =
-    Controller::new("endpoint-controller", wakes, reconcile_endpoints).of(&SERVICE);
-
-/// The controller that writes EndpointSlices, Endpoints or both. Kubernetes has one for each, and
-/// either can be turned off.
-pub(crate) fn writer_of(slices: bool, endpoints: bool) -> Option<&'static Controller> {
-    match (slices, endpoints) {
-        (true, true) => Some(&CONTROLLER),
-        (true, false) => Some(&SLICES_ALONE),
-        (false, true) => Some(&ENDPOINTS_ALONE),
-        (false, false) => None,
-    }
-}
+pub(crate) static SLICE_CONTROLLER: Controller =
+    Controller::new("endpointslice-controller", wakes_slices, reconcile_slices).of(&SERVICE);
+pub(crate) static ENDPOINTS_CONTROLLER: Controller =
+    Controller::new("endpoint-controller", wakes_endpoints, reconcile_endpoints).of(&SERVICE);
 
 /// The most ports of a Service times the distinct lists of named ports among its pods: each such
 /// list can need a slice of its own with all ports. This allows the most ports that a slice can
 /// have, during a rollout of five versions.
 const SLICE_PORTS_MAX: usize = 100_000;
 
-fn wakes(view: &View, change: &Change) -> Vec<Key> {
-    if change.is(&SERVICE) || change.is(&ENDPOINTS) {
-        return vec![change.key.clone()];
-    }
+fn wakes_slices(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&ENDPOINT_SLICE) {
         return change
             .both()
             .filter_map(|m| Some(Key::new(&m.namespace, m.labels.get(SERVICE_NAME)?)))
             .collect();
     }
-    let has_address = |pod: &&Pod| !pod.ip.is_empty();
-    let addressed = change.both_pods().filter(has_address);
-    let mut keys: Vec<Key> =
-        addressed.flat_map(|pod| view.selecting(&SERVICE, &pod.meta)).collect();
-    // An endpoint does not state its pod's revision.
-    if !keys.is_empty() && change.leaves_pod_equal() {
-        return Vec::new();
-    }
+    let mut keys = services_of(view, change);
     if change.differs(hints::weight) {
         keys.extend(view.keys(Index::TopologyAwareServices).cloned());
-    }
-    if change.differs(|node: &Node| {
-        (node.metadata().labels().get(node::ZONE), serving::is_unreachable(node))
-    }) {
-        keys.extend(
-            view.pods
-                .on_node(&change.key.name)
-                .map(|pod| &**pod)
-                .filter(has_address)
-                .flat_map(|pod| view.selecting(&SERVICE, &pod.meta)),
-        );
     }
     keys
 }
 
-/// What a controller writes for a Service.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Output {
-    Slices,
-    Endpoints,
-    Both,
+fn wakes_endpoints(view: &View, change: &Change) -> Vec<Key> {
+    if change.is(&ENDPOINTS) { vec![change.key.clone()] } else { services_of(view, change) }
 }
 
-fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
-    plan_output(view, key, now, Output::Both)
+/// The Services whose backends a change of a Service, a pod or a Node may alter.
+fn services_of(view: &View, change: &Change) -> Vec<Key> {
+    if change.is(&SERVICE) {
+        return vec![change.key.clone()];
+    }
+    let has_address = |pod: &&Pod| !pod.ip.is_empty();
+    let selecting = |pod: &Pod| view.selecting(&SERVICE, &pod.meta);
+    if change.differs(|node: &Node| {
+        (node.metadata().labels().get(node::ZONE), serving::is_unreachable(node))
+    }) {
+        let pods = view.pods.on_node(&change.key.name).map(|pod| &**pod);
+        return pods.filter(has_address).flat_map(selecting).collect();
+    }
+
+    let keys: Vec<Key> = change.both_pods().filter(has_address).flat_map(selecting).collect();
+    // An endpoint does not state its pod's revision.
+    if !keys.is_empty() && change.leaves_pod_equal() { Vec::new() } else { keys }
 }
 
 fn reconcile_slices(view: &View, key: &Key, now: &Now) -> Plan {
-    plan_output(view, key, now, Output::Slices)
-}
-
-fn reconcile_endpoints(view: &View, key: &Key, now: &Now) -> Plan {
-    plan_output(view, key, now, Output::Endpoints)
-}
-
-fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
-    let Some(service) = view.find::<Service>(key) else {
-        return if output == Output::Slices {
-            Plan::default()
-        } else {
-            subsets::delete_stale(view, key, now)
-        };
-    };
-    let selector = match view.selector(&SERVICE, key) {
-        Some(selector) if service.spec().type_() != Some(ServiceType::ExternalName) => selector,
-        _ => return subsets::remember_manual(view, key),
-    };
-    let mut pods = view.pods.matching(&key.namespace, &selector);
-    pods.retain(|pod| !pod.ip.is_empty() && !pod.finished());
+    let Some(service) = view.find::<Service>(key) else { return Plan::default() };
+    let Some(pods) = selected_pods(view, key, &service) else { return Plan::default() };
     if has_too_many_ports(&service, &pods) {
         let message = format!(
             "The slices of the Service would have more than {SLICE_PORTS_MAX} ports in all"
         );
         return Plan::report_once(now, [service.warning("FailedToUpdateEndpointSlices", message)]);
     }
+
     let mut families = backends::by_family(view, service, &pods);
-    let primary = families.first().filter(|_| output != Output::Slices);
-    let endpoints =
-        primary.and_then(|primary| subsets::reconcile(view, service, &primary.backends));
-    if output == Output::Endpoints {
-        return Plan::of(endpoints);
-    }
     let mut plan = Plan::report_once(
         now,
         families.iter_mut().filter_map(|family| hints::assign(view, service, family)),
@@ -131,6 +86,7 @@ fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
         );
         plan.push(service.warning("FailedToUpdateEndpointSlices", message));
     }
+
     let mut full = FullSlices::take_unchanged(view, service.meta, &mut families, now);
     slices::reconcile(view, service, &families, &mut full, &mut plan);
     if !full.is_empty() {
@@ -140,8 +96,50 @@ fn plan_output(view: &View, key: &Key, now: &Now, output: Output) -> Plan {
     // foreground.
     plan.drop_creations(|_| service.meta.deleting);
     plan.desired_count = i64::try_from(pods.len()).unwrap_or(i64::MAX);
-    plan.intents.extend(endpoints);
     plan
+}
+
+fn reconcile_endpoints(view: &View, key: &Key, now: &Now) -> Plan {
+    let Some(service) = view.find::<Service>(key) else {
+        return subsets::delete_stale(view, key, now);
+    };
+    let Some(pods) = selected_pods(view, key, &service) else {
+        return subsets::remember_manual(view, key);
+    };
+    // The other controller reports it.
+    if has_too_many_ports(&service, &pods) {
+        return Plan::default();
+    }
+
+    let mut plan = Plan::default();
+    if let Some(refusal) = &now.refusal {
+        let subject = format!("{}/{}: {}", key.namespace, key.name, refusal.message);
+        plan.push(match view.meta(&ENDPOINTS, key) {
+            Some(meta) => {
+                let message = format!("Failed to update endpoint {subject}");
+                Intent::warning(&ENDPOINTS, meta, "FailedToUpdateEndpoint", message)
+            }
+            None => {
+                let message = format!("Failed to create endpoint for service {subject}");
+                service.warning("FailedToCreateEndpoint", message)
+            }
+        });
+    }
+    if let Some(primary) = backends::by_family(view, service, &pods).first() {
+        plan.intents.extend(subsets::reconcile(view, service, &primary.backends));
+    }
+    plan
+}
+
+/// The pods behind a Service, by name; `None` for a Service whose addresses a user writes.
+fn selected_pods<'a>(view: &'a View, key: &Key, service: &Service) -> Option<Vec<&'a Pod>> {
+    if service.spec().type_() == Some(ServiceType::ExternalName) {
+        return None;
+    }
+    let selector = view.selector(&SERVICE, key)?;
+    let mut pods = view.pods.matching(&key.namespace, &selector);
+    pods.retain(|pod| !pod.ip.is_empty() && !pod.finished());
+    Some(pods)
 }
 
 fn has_too_many_ports(service: &Service, pods: &[&Pod]) -> bool {
