@@ -13,12 +13,13 @@ pub fn root() -> &'static Path {
         .expect("tests/e2e lies two folders down")
 }
 
-/// README, CONTRIBUTING, and every page of docs: paths from the tree's folder.
+/// README, CONTRIBUTING, the tests' README, and every page of docs: paths from the tree's folder.
 ///
 /// # Panics
 /// When a folder cannot be read.
 pub fn all() -> Vec<String> {
-    let mut pages = vec!["README.md".to_owned(), "CONTRIBUTING.md".to_owned()];
+    let mut pages =
+        vec!["README.md".to_owned(), "CONTRIBUTING.md".to_owned(), "tests/README.md".to_owned()];
     let mut folders = vec![PathBuf::from("docs")];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(root().join(&folder)).expect("the docs").flatten() {

@@ -1,4 +1,4 @@
-//! What only tests need stays out of the product.
+//! What only tests need stays out of releases, images and the builds of plain cargo.
 
 use std::process::Command;
 

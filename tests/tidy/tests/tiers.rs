@@ -78,6 +78,16 @@ fn every_harness_is_a_crate_or_has_a_command() {
 }
 
 #[test]
+fn every_directory_has_a_row_in_the_readme() {
+    let readme = read("tests/README.md");
+    for file in tracked_files() {
+        let below = file.to_str().and_then(|path| path.strip_prefix("tests/")?.split_once('/'));
+        let Some((name, _)) = below else { continue };
+        assert!(readme.contains(&format!("\n| `tests/{name}` |")), "tests/README.md lacks {name}");
+    }
+}
+
+#[test]
 fn the_workflow_runs_every_nightly_part() {
     let script = read("x");
     let parts = functions(&script, "nightly_");
