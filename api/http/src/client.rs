@@ -83,6 +83,7 @@ impl HttpClient {
         Self::trusting(Authorities::new([]))
     }
 
+    #[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
     fn trusting(authorities: Authorities) -> Self {
         let builder = ClientConfig::builder();
         let algorithms = builder.crypto_provider().signature_verification_algorithms;
@@ -268,6 +269,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
     async fn a_self_signed_server_is_trusted_only_when_named() {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::new(["store.test".to_owned()]).unwrap();

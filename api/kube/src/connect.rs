@@ -101,6 +101,7 @@ impl Connection {
     }
 }
 
+#[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
 pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
     let bad = |error: &dyn std::fmt::Display| Error::Malformed(format!("certificates: {error}"));
     let certificates =

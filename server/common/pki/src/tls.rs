@@ -13,6 +13,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use crate::CertifiedKey;
 
 /// Makes ring the provider of cryptography: rustls refuses to choose when two are linked in.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange: see libraries.md")]
 pub fn install_provider() {
     // An error means that it is installed already, which is as good.
     let _ = rustls::crypto::ring::default_provider().install_default();
@@ -53,6 +54,7 @@ pub fn mutual_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConf
 }
 
 /// A port whose clients are checked by `verifier`.
+#[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
 pub fn server(
     verifier: Arc<dyn ClientCertVerifier>,
     pair: &CertifiedKey,
@@ -65,6 +67,7 @@ pub fn server(
 }
 
 /// A client that trusts the cluster's authority and has no certificate.
+#[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
 pub fn anonymous_client(ca_pem: &str) -> Result<Arc<ClientConfig>> {
     Ok(Arc::new(
         ClientConfig::builder().with_root_certificates(roots(ca_pem)?).with_no_client_auth(),

@@ -19,6 +19,7 @@ pub(crate) struct Protocols {
 }
 
 impl Protocols {
+    #[expect(deprecated, reason = "ring has no post-quantum key exchange: see libraries.md")]
     pub(super) fn read(flags: &mut Flags) -> Result<Self> {
         let mut version = |name: &str, default| match flags.take::<String>(name)?.as_deref() {
             None => Ok(default),

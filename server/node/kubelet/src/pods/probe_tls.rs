@@ -49,6 +49,7 @@ static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
     suites.into_iter().filter_map(derive).collect()
 });
 
+#[expect(deprecated, reason = "ring has no post-quantum key exchange: see libraries.md")]
 pub fn config() -> Result<Arc<rustls::ClientConfig>, Error> {
     let mut provider = rustls::crypto::ring::default_provider();
     provider.cipher_suites.extend(CBC_SUITES.iter().map(SupportedCipherSuite::Tls12));
