@@ -62,7 +62,7 @@ impl Declarations {
             let words: Vec<&str> = line.trim_start_matches("const ").split_whitespace().collect();
             match (&words[..], &open) {
                 (["type", name, "string"], _) if is_marked => {
-                    drop(self.marked.insert(qualified(package, name)))
+                    self.marked.insert(qualified(package, name));
                 }
                 (["type", name, "struct", "{"], _) => open = Some(qualified(package, name)),
                 (["}"], _) => open = None,

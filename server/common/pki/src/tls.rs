@@ -40,6 +40,7 @@ pub fn roots(ca_pem: &str) -> Result<RootCertStore> {
 
 /// A port where a client certificate is checked when the client has one; without, the client is
 /// anonymous.
+#[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
 pub fn api_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
     server(
         WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).allow_unauthenticated().build()?,
@@ -49,6 +50,7 @@ pub fn api_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>
 
 /// A port where every client needs a certificate of the cluster's authority. gRPC clients speak
 /// HTTP/2; HTTP/1.1 is for `/health` and `/metrics`.
+#[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
 pub fn mutual_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
     server(WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).build()?, pair)
 }

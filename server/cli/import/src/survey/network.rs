@@ -71,7 +71,7 @@ impl Network {
     pub(super) fn add_flag(&mut self, name: &str, value: &str) -> bool {
         match name {
             "service-cluster-ip-range" => {
-                drop(self.services.known.get_or_insert_with(|| value.to_owned()))
+                self.services.known.get_or_insert_with(|| value.to_owned());
             }
             "cluster-cidr" => self.pods.known = Some(value.to_owned()),
             _ => return false,

@@ -10,7 +10,6 @@ use api_kinds::core::serving;
 use api_kinds::equality::same;
 use api_kinds::pod::POD;
 use api_kinds::policy::POD_DISRUPTION_BUDGET;
-use api_types::core::Node;
 use api_types::meta::Condition;
 use api_types::policy::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use api_types::{ConditionStatus, ListOf, MapOf, Null, Time, View as _, typed};

@@ -354,7 +354,7 @@ impl Worker {
         match &action {
             Action::Start { name, .. } => self.observed.starting = Some(name.clone()),
             Action::Stop { id, replace: true, .. } => {
-                drop(self.observed.replaced.insert(id.clone()))
+                self.observed.replaced.insert(id.clone());
             }
             // Ends the updates of volumes that are about to go.
             Action::Release => self.volumes = Arc::default(),

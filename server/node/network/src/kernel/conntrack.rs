@@ -120,7 +120,7 @@ fn delete(filter: &[u8], mut is_stale: impl FnMut(&[u8]) -> Option<bool>) -> io:
                 // A flow as it was listed names itself. The only refusal is that it has ended
                 // meanwhile.
                 _ if is_stale(body) == Some(true) => {
-                    drop(writer.send(&request(DELETE, 0, body), 0)?)
+                    writer.send(&request(DELETE, 0, body), 0)?;
                 }
                 _ => {}
             }

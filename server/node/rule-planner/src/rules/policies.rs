@@ -165,7 +165,7 @@ impl<'a> PodChain<'a> {
                     ranges.entry(*protocol).or_default().push((*first, *last.max(first)))
                 }
                 PolicyPort::Named { protocol, name } => {
-                    drop(names.entry(*protocol).or_default().insert(name.as_str()))
+                    names.entry(*protocol).or_default().insert(name.as_str());
                 }
             }
         }
