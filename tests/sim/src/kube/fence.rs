@@ -5,8 +5,6 @@
 //! until its watchdog kills it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use api_rest::StatusReason;
 use api_rest::loopback::{Address, Verb};
@@ -26,8 +24,6 @@ const RENEW_US: u64 = 1_000_000;
 
 /// The fence of one node.
 pub struct Fence {
-    /// While it is true, the agent does nothing.
-    is_stopped: Arc<AtomicBool>,
     /// The speed of the node's clock.
     clock_percent: i64,
     /// When the last renewal was sent, by the world's clock.
@@ -38,18 +34,8 @@ pub struct Fence {
 
 impl Fence {
     /// A fence without pods.
-    pub fn new(is_stopped: Arc<AtomicBool>, clock_percent: u64) -> Self {
-        Self {
-            is_stopped,
-            clock_percent: clock_percent.cast_signed(),
-            sent_us: 0,
-            leases: BTreeMap::new(),
-        }
-    }
-
-    /// Whether the agent hangs.
-    pub fn is_stopped(&self) -> bool {
-        self.is_stopped.load(Ordering::Relaxed)
+    pub fn new(clock_percent: u64) -> Self {
+        Self { clock_percent: clock_percent.cast_signed(), sent_us: 0, leases: BTreeMap::new() }
     }
 
     fn now_us(&self, cluster: &Cluster) -> i64 {

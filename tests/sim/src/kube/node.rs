@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use api_json::{Value, json};
 use api_kinds::path::text;
@@ -46,6 +46,8 @@ struct Node {
     seen: Revision,
     /// The revision of its Node that was last found ready.
     ready_at: Revision,
+    /// While it is true, the agent does nothing.
+    is_stopped: Arc<AtomicBool>,
     /// Only a node with a fence has a Lease.
     fence: Option<Fence>,
 }
@@ -55,22 +57,25 @@ pub fn start(cluster: &Arc<Cluster>, rng: Rng, number: u64) {
     start_in_pool(cluster, rng, number, None);
 }
 
-/// Starts a node, perhaps for the pods of one scenario.
-pub fn start_in_pool(cluster: &Arc<Cluster>, rng: Rng, number: u64, pool: Option<&'static str>) {
-    spawn(cluster, rng, number, pool, None);
+/// Starts a node, perhaps for the pods of one scenario. Returns the switch that stops its agent.
+pub fn start_in_pool(
+    cluster: &Arc<Cluster>,
+    rng: Rng,
+    number: u64,
+    pool: Option<&'static str>,
+) -> Arc<AtomicBool> {
+    spawn(cluster, rng, number, pool, None)
 }
 
-/// Starts a node that fences its pods. Returns the switch that stops its agent.
+/// The same for a node that fences its pods.
 pub fn start_fencing(
     cluster: &Arc<Cluster>,
     mut rng: Rng,
     number: u64,
     pool: &'static str,
 ) -> Arc<AtomicBool> {
-    let is_stopped = Arc::<AtomicBool>::default();
-    let fence = Fence::new(is_stopped.clone(), rng.between(90, 110));
-    spawn(cluster, rng, number, Some(pool), Some(fence));
-    is_stopped
+    let fence = Fence::new(rng.between(90, 110));
+    spawn(cluster, rng, number, Some(pool), Some(fence))
 }
 
 fn spawn(
@@ -79,7 +84,8 @@ fn spawn(
     number: u64,
     pool: Option<&'static str>,
     fence: Option<Fence>,
-) {
+) -> Arc<AtomicBool> {
+    let is_stopped = Arc::<AtomicBool>::default();
     let machine = Machine {
         name: format!("{}{number}", pool.unwrap_or("n")),
         address: format!("10.1.0.{number}"),
@@ -97,16 +103,18 @@ fn spawn(
         read: BTreeMap::new(),
         seen: 0,
         ready_at: 0,
+        is_stopped: is_stopped.clone(),
         fence,
     };
     cluster.spawner.spawn(WORLD, node.run());
+    is_stopped
 }
 
 impl Node {
     async fn run(mut self) {
         loop {
             self.user.pause(READ_INTERVAL_US).await;
-            if self.fence.as_ref().is_some_and(Fence::is_stopped) {
+            if self.is_stopped.load(Ordering::Relaxed) {
                 continue;
             }
             let Some(snapshot) =

@@ -33,7 +33,7 @@ const REQUESTS: usize = 12;
 const PAUSE_US: u64 = 300_000;
 
 pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
-    let is_dead = node::start_fencing(cluster, rng.fork(1002), SCENARIO.nodes, SCENARIO.name);
+    let is_dead = node::start_in_pool(cluster, rng.fork(1002), SCENARIO.nodes, Some(SCENARIO.name));
     SCENARIO.start(cluster, rng, clients);
     cluster.with_history(|history| history.busy += 1);
     let user = User::new(cluster.clone(), rng.fork(2000), "user");

@@ -53,9 +53,9 @@ pub async fn wait(user: &mut User, waiter: &str, reason: impl Fn(&Snapshot) -> O
 impl Scenario {
     /// Starts the nodes and the users.
     pub fn start(&'static self, cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
-        (0..self.nodes).for_each(|number| {
-            node::start_in_pool(cluster, rng.fork(1000 + number), number, Some(self.name))
-        });
+        for number in 0..self.nodes {
+            node::start_in_pool(cluster, rng.fork(1000 + number), number, Some(self.name));
+        }
         for number in 0..clients {
             cluster.with_history(|history| history.busy += 1);
             cluster.spawner.spawn(
