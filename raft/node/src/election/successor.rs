@@ -1,7 +1,6 @@
-//! Handing leadership over: to whom, across a bad link, and how often.
+//! Handing leadership over: to whom, and across a bad link.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
@@ -79,52 +78,4 @@ pub(crate) async fn hand_across(raft: &Raft, peers: &Peers, near: &BTreeSet<u64>
     }
     drop(timeout(patience, raft.metrics().wait_until(|now| now.vote != vote)).await);
     Some(to)
-}
-
-/// How often a member may give way within [`ATTEMPTS_WITHIN`]: where all are slow, no other leader
-/// would do better.
-const ATTEMPTS: usize = 3;
-const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
-
-/// When this member gave way as the leader, or tried to.
-#[derive(Default)]
-pub(crate) struct HandoverAttempts {
-    made: VecDeque<Instant>,
-}
-
-impl HandoverAttempts {
-    /// Whether another attempt is allowed. If so, it counts.
-    pub(crate) fn begin(&mut self, now: Instant) -> bool {
-        while self
-            .made
-            .front()
-            .is_some_and(|at| now.saturating_duration_since(*at) >= ATTEMPTS_WITHIN)
-        {
-            self.made.pop_front();
-        }
-        let is_allowed = self.made.len() < ATTEMPTS;
-        if is_allowed {
-            self.made.push_back(now);
-        }
-        is_allowed
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_leader_gives_way_three_times_a_minute_at_most() {
-        let begun = Instant::now();
-        let mut attempts = HandoverAttempts::default();
-        let mut begin = |s: u64| attempts.begin(begun + Duration::from_secs(s));
-        assert_eq!([0, 1, 50, 51, 59].map(&mut begin), [true, true, true, false, false]);
-        assert_eq!(
-            [60, 60, 61, 62].map(&mut begin),
-            [true, false, true, false],
-            "the first ones are a minute ago"
-        );
-        assert_eq!([200, 300, 400, 500].map(&mut begin), [true; 4], "far apart");
-    }
 }

@@ -1,0 +1,242 @@
+use api_proto::peer as pb;
+use raft_state::store::MemberKind;
+
+use super::Action::{HandAcross, PauseForElection, Transfer};
+use super::Reason::*;
+use super::*;
+use crate::election::observation::{AckedAt, Limits, OtherVoter};
+
+const CHECK: Duration = Duration::from_millis(25);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// What is wrong with a healthy cluster, so many milliseconds after it began.
+type Fault = fn(&mut Observation, u64);
+
+fn entry(index: u64) -> Option<LogId> {
+    let leader = openraft::impls::leader_id_adv::LeaderId { term: 1, node_id: 1 };
+    Some(LogId::new(leader, index))
+}
+
+/// Member 1 leads 2 and 3. All have entry 10, and 3 has answered last.
+fn healthy(now: Instant, acked: AckedAt) -> Observation {
+    let voter = |id: u64| OtherVoter {
+        id,
+        kind: Some(MemberKind::Master),
+        matched: entry(10),
+        acked: Some(acked + Duration::from_micros(id)),
+        silence: Some(Duration::ZERO),
+        round_trip: Duration::ZERO,
+        gaps: 0,
+        report: pb::FollowerReport {
+            timing: Some(pb::MemberTiming { leader_priority: 100, ..Default::default() }),
+            may_lead: true,
+            ..Default::default()
+        },
+    };
+    Observation {
+        now,
+        id: 1,
+        is_new: false,
+        last_index: Some(10),
+        stored: entry(10),
+        committed: entry(10),
+        applied: entry(10),
+        quorum_acked: Some(acked),
+        quorum_ack_age: Some(Duration::ZERO),
+        oldest_write: None,
+        is_sending_snapshot: false,
+        is_sending_bulk: false,
+        others: vec![voter(2), voter(3)],
+        limits: Limits {
+            election: Duration::from_millis(400),
+            lease: Duration::from_millis(300),
+            round: Duration::from_millis(300),
+            round_trip: Duration::ZERO,
+            retransmission: Duration::from_millis(300),
+            fsync_stall: Duration::from_millis(1500),
+            fresh: SECOND,
+            lag_entries: 5,
+            own_priority: 100,
+        },
+    }
+}
+
+/// The decisions of a leader that keeps a fault for so long, each with its time in milliseconds.
+fn decisions(fault: Fault, length: Duration) -> Vec<(u64, Decision)> {
+    let mut policy = HandoverPolicy::default();
+    let begun = Instant::now();
+    let first_ack: AckedAt = openraft::Instant::now();
+    let times = (0..).map(|check| CHECK * check).take_while(|time| *time < length);
+    let decide = |time: Duration| {
+        let ms = u64::try_from(time.as_millis()).unwrap();
+        let mut seen = healthy(begun + time, first_ack + time);
+        fault(&mut seen, ms);
+        (ms, policy.decide(&seen, CHECK, false))
+    };
+    times.map(decide).collect()
+}
+
+fn attempts(fault: Fault, length: Duration) -> Vec<(u64, Action)> {
+    let actions = decisions(fault, length).into_iter().map(|(ms, it)| (ms, it.action));
+    actions.filter(|(_, action)| !matches!(action, Action::Stay(_))).collect()
+}
+
+fn voter(seen: &mut Observation, id: u64) -> &mut OtherVoter {
+    seen.others.iter_mut().find(|voter| voter.id == id).unwrap()
+}
+
+fn stuck_disk(seen: &mut Observation, _: u64) {
+    seen.oldest_write = Some(7);
+    seen.stored = entry(9);
+}
+
+fn locked_out(seen: &mut Observation, _: u64) {
+    voter(seen, 2).report.unreached = vec![1];
+}
+
+fn higher_priority(seen: &mut Observation, _: u64) {
+    voter(seen, 2).report.timing.as_mut().unwrap().leader_priority = 200;
+}
+
+fn stalled_entry(seen: &mut Observation, _: u64) {
+    seen.last_index = Some(11);
+}
+
+/// No quorum has answered for this long.
+fn unanswered(seen: &mut Observation, ms: u64) {
+    let age = Duration::from_millis(ms);
+    seen.quorum_acked = seen.quorum_acked.map(|at| at - age);
+    seen.quorum_ack_age = Some(age);
+}
+
+/// All links fail for 300 ms of each 400.
+fn flapping(seen: &mut Observation, ms: u64) {
+    if ms % 400 < 300 {
+        unanswered(seen, ms % 400);
+    }
+    seen.others.iter_mut().for_each(|voter| voter.gaps = 2);
+}
+
+#[test]
+fn a_leader_gives_way_for_a_fault_that_lasts() {
+    let across = |reason| HandAcross { near: BTreeSet::new(), reason };
+    let cases: [(&str, Fault, u64, Action); 9] = [
+        ("a stuck log", stuck_disk, 1500, Transfer { to: 3, reason: StuckDisk }),
+        (
+            "a stuck apply",
+            |seen, _| seen.applied = entry(9),
+            1500,
+            Transfer { to: 3, reason: StuckDisk },
+        ),
+        ("a locked-out follower", locked_out, 600, Transfer { to: 3, reason: Unreachable }),
+        ("a higher priority", higher_priority, 5000, Transfer { to: 2, reason: LowerPriority }),
+        ("flapping links", flapping, 600, across(FlappingLinks)),
+        ("an entry that arrives nowhere", stalled_entry, 600, across(StalledReplication)),
+        (
+            "the same for a new leader",
+            |seen, ms| {
+                stalled_entry(seen, ms);
+                seen.is_new = true;
+            },
+            1200,
+            across(StalledReplication),
+        ),
+        (
+            "the same behind bulk data",
+            |seen, ms| {
+                stalled_entry(seen, ms);
+                seen.is_sending_bulk = true;
+            },
+            4800,
+            across(StalledReplication),
+        ),
+        (
+            "a stuck disk, and one follower with the longer log",
+            |seen, ms| {
+                stuck_disk(seen, ms);
+                voter(seen, 2).matched = entry(11);
+            },
+            1500,
+            Transfer { to: 2, reason: StuckDisk },
+        ),
+    ];
+    for (case, fault, at_ms, action) in cases {
+        assert_eq!(attempts(fault, SECOND * 6).first(), Some(&(at_ms, action)), "{case}");
+    }
+}
+
+#[test]
+fn a_leader_stays_where_no_other_would_do_better() {
+    let cases: [(&str, Fault); 9] = [
+        ("no fault", |_, _| {}),
+        ("a follower's disk is slow too", |seen, ms| {
+            stuck_disk(seen, ms);
+            voter(seen, 2).report.writing_us = Some(ms * 1000);
+        }),
+        ("a stuck disk, and a follower is down", |seen, ms| {
+            stuck_disk(seen, ms);
+            voter(seen, 2).silence = None;
+        }),
+        ("a locked-out follower, and the third is down", |seen, ms| {
+            locked_out(seen, ms);
+            voter(seen, 3).silence = None;
+        }),
+        ("the preferred member keeps crashing", |seen, ms| {
+            higher_priority(seen, ms);
+            voter(seen, 2).report.may_lead = ms % 4000 != 0;
+        }),
+        ("the preferred member would serve fewer", |seen, ms| {
+            higher_priority(seen, ms);
+            voter(seen, 3).report.unreached = vec![2];
+        }),
+        ("a large entry is arriving", |seen, ms| {
+            stalled_entry(seen, ms);
+            voter(seen, 2).report.received_bytes = ms;
+        }),
+        ("its own bulk data makes links flap", |seen, ms| {
+            flapping(seen, ms);
+            seen.is_sending_bulk = true;
+        }),
+        ("no quorum", |seen, ms| {
+            stalled_entry(seen, ms);
+            unanswered(seen, ms);
+        }),
+    ];
+    for (case, fault) in cases {
+        assert_eq!(attempts(fault, SECOND * 10), [], "{case}");
+    }
+}
+
+#[test]
+fn only_a_stuck_disk_gives_way_more_than_three_times_a_minute() {
+    let times = |fault, length| -> Vec<u64> {
+        attempts(fault, length).into_iter().map(|(ms, _)| ms).collect()
+    };
+    assert_eq!(times(locked_out, SECOND * 61), [600, 900, 1200, 60_600, 60_900]);
+    assert_eq!(times(stuck_disk, SECOND * 3), [1500, 1800, 2100, 2400, 2700]);
+}
+
+#[test]
+fn a_stall_that_outlasts_a_hand_over_pauses_the_leader() {
+    let later = attempts(stalled_entry, SECOND * 3).split_off(1);
+    assert_eq!(later, [(900, PauseForElection), (2100, PauseForElection)]);
+    assert_eq!(changes_of_silence(stalled_entry), [925, 1700, 2125, 2900]);
+}
+
+#[test]
+fn a_leader_without_a_quorum_alternates_pauses_and_heartbeats() {
+    assert_eq!(changes_of_silence(unanswered), [400, 1200, 1500, 2300, 2600]);
+}
+
+fn changes_of_silence(fault: Fault) -> Vec<u64> {
+    let all = decisions(fault, SECOND * 3);
+    let changes = all.windows(2).filter(|pair| pair[0].1.is_silent != pair[1].1.is_silent);
+    changes.map(|pair| pair[1].0).collect()
+}
+
+#[test]
+fn only_a_fault_makes_a_leader_decline_its_return() {
+    let declines = |fault| decisions(fault, SECOND * 6).iter().any(|(_, it)| it.is_failing);
+    assert!(declines(stuck_disk) && declines(locked_out) && declines(stalled_entry));
+    assert!(!declines(higher_priority));
+}

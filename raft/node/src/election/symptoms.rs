@@ -1,0 +1,198 @@
+//! The signs that another member would lead better. Slowness that all members share is none.
+//!
+//! Each timer counts only the time in which this process ran. Otherwise: the machine pauses for a
+//! second, resumes, and takes its own pause for a stuck disk.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::election::observation::{Observation, OtherVoter};
+use crate::election::reach::Reach;
+use crate::election::stall_timer::StallTimer;
+use crate::types::LogId;
+
+/// A preferred member leads after it has kept up for this long, so that one that keeps crashing
+/// does not.
+const PREFERRED_AFTER: Duration = Duration::from_secs(5);
+
+/// A full link drops packets, and TCP then backs off. Entries may stand still this many times as
+/// long as on an empty one.
+const BULK_PATIENCE: u32 = 8;
+
+/// A follower's disk counts as slow too if its writes take this fraction of the leader's stall.
+const SLOW_DISK_DIVISOR: u32 = 4;
+
+pub(super) struct Symptoms {
+    /// The successor, if the leader's disk is stuck and those of a quorum are not.
+    pub(super) faster_disk: Option<u64>,
+    /// The successor, if it would serve more voters.
+    pub(super) more_reachable: Option<u64>,
+    /// The successor, if it has a higher priority.
+    pub(super) preferred: Option<u64>,
+    /// If links to a majority keep failing: the voters on the leader's side of them.
+    pub(super) near_side: Option<BTreeSet<u64>>,
+    pub(super) replication: Replication,
+    /// The voters that have long been unable to connect to the leader.
+    pub(super) locked_out: Vec<u64>,
+}
+
+/// The state of the next entry to commit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Replication {
+    /// It is arriving somewhere or being written, or there is none.
+    Moving,
+    Waiting,
+    /// It has stood still for longer than TCP takes to repeat a packet.
+    Stalled,
+}
+
+/// Follows the observations of one term.
+#[derive(Default)]
+pub(super) struct SymptomTimers {
+    write: StallTimer<Option<u64>>,
+    apply: StallTimer<Option<LogId>>,
+    /// The commit index, and the bytes that the voters behind it have received.
+    replication: StallTimer<(Option<LogId>, u64)>,
+    lockout: StallTimer<()>,
+    outreached: StallTimer<()>,
+    preferred: StallTimer<Option<u64>>,
+}
+
+impl SymptomTimers {
+    pub(super) fn update(
+        &mut self,
+        seen: &Observation,
+        awake: Duration,
+        keeps_lapsing: bool,
+    ) -> Symptoms {
+        let reach = seen.reach();
+        // The leader's own bulk data would fill a successor's links too.
+        let is_flapping = keeps_lapsing && !seen.is_sending_bulk;
+        Symptoms {
+            faster_disk: self.faster_disk(seen, awake),
+            more_reachable: self.more_reachable(seen, &reach, awake),
+            preferred: self.preferred(seen, &reach, awake),
+            near_side: if is_flapping { near_side(seen) } else { None },
+            replication: self.replication(seen, awake),
+            locked_out: self.locked_out(seen, &reach, awake),
+        }
+    }
+
+    fn faster_disk(&mut self, seen: &Observation, awake: Duration) -> Option<u64> {
+        let writing = self.write.update(seen.oldest_write, seen.oldest_write.is_some(), awake);
+        let applying = self.apply.update(seen.applied, seen.applied < seen.committed, awake);
+        let stuck = writing.max(applying);
+        if stuck < seen.limits.fsync_stall {
+            return None;
+        }
+
+        let is_fast = |voter: &OtherVoter| {
+            let last_sync_us = voter.report.timing.map_or(0, |timing| timing.sync_us);
+            let sync = voter.writing_for().max(Duration::from_micros(last_sync_us));
+            // A follower that lacks the entry on which the leader is stuck has shown nothing.
+            let has_shown_it = writing.is_zero() || voter.matched > seen.stored;
+            sync * SLOW_DISK_DIVISOR <= stuck
+                && voter.has_answered_within(seen.limits.election)
+                && has_shown_it
+        };
+        let fast = seen.others.iter().filter(|voter| is_fast(voter));
+        if !seen.is_quorum_without_leader(fast.clone().count()) {
+            return None;
+        }
+        fast.max_by_key(|voter| (voter.matched, voter.acked)).map(|voter| voter.id)
+    }
+
+    fn more_reachable(
+        &mut self,
+        seen: &Observation,
+        reach: &Reach<'_>,
+        awake: Duration,
+    ) -> Option<u64> {
+        let is_better = |voter: &OtherVoter| {
+            voter.is_master() && reach.better_than(seen.id).any(|id| id == voter.id)
+        };
+        let is_outreached = seen.others.iter().any(is_better);
+        if self.outreached.update((), is_outreached, awake) < reconnection_time(seen) {
+            return None;
+        }
+        let eligible = seen.others.iter().filter(|it| is_better(it) && seen.has_committed(it));
+        eligible.max_by_key(|voter| (reach.of(voter.id), voter.matched)).map(|voter| voter.id)
+    }
+
+    fn locked_out(&mut self, seen: &Observation, reach: &Reach<'_>, awake: Duration) -> Vec<u64> {
+        let locked_out = reach.locked_out(seen.id);
+        let duration = self.lockout.update((), !locked_out.is_empty(), awake);
+        if duration >= reconnection_time(seen) { locked_out } else { Vec::new() }
+    }
+
+    fn preferred(&mut self, seen: &Observation, reach: &Reach<'_>, awake: Duration) -> Option<u64> {
+        let limits = &seen.limits;
+        let is_eligible = |voter: &OtherVoter| {
+            let keeps_up = voter.has_answered_within(limits.fresh)
+                && voter.writing_for() < limits.fsync_stall
+                && voter.matched.map(|it| it.index + limits.lag_entries) >= seen.last_index;
+            // With a lower reach it would hand over again, and so on for ever.
+            let serves_as_many = reach.of(voter.id) >= reach.of(seen.id);
+            voter.priority() > Some(limits.own_priority)
+                && voter.report.may_lead
+                && voter.is_master()
+                && keeps_up
+                && serves_as_many
+        };
+        let eligible = seen.others.iter().filter(|voter| is_eligible(voter));
+        let best = eligible.max_by_key(|voter| (voter.priority(), voter.id)).map(|it| it.id);
+        let duration = self.preferred.update(best, best.is_some(), awake);
+        if duration >= PREFERRED_AFTER { best } else { None }
+    }
+
+    fn replication(&mut self, seen: &Observation, awake: Duration) -> Replication {
+        let limits = &seen.limits;
+        let behind = || seen.others.iter().filter(|voter| voter.matched <= seen.committed);
+        let is_being_written = |voter: &OtherVoter| {
+            voter.report.writing_us.is_some() && voter.has_answered_within(limits.election)
+        };
+        let is_writing = seen.oldest_write.is_some()
+            || seen.is_sending_snapshot
+            || behind().any(is_being_written);
+        let has_uncommitted = seen.committed.map(|id| id.index) < seen.last_index;
+        let received_bytes = behind().map(|voter| voter.report.received_bytes).sum();
+        let progress = (seen.committed, received_bytes);
+        let waited = self.replication.update(progress, has_uncommitted && !is_writing, awake);
+
+        // TCP repeats a lost last packet twice within this time.
+        let delay_us = behind().map(|voter| voter.report.scheduling_delay_us).max().unwrap_or(0);
+        let patience =
+            limits.election * 3 / 2 + limits.round_trip * 3 + Duration::from_micros(delay_us);
+        let times = match (seen.is_sending_bulk, seen.is_new) {
+            (true, _) => BULK_PATIENCE,
+            (false, true) => 2,
+            (false, false) => 1,
+        };
+
+        if waited >= patience * times {
+            Replication::Stalled
+        } else if waited.is_zero() {
+            Replication::Moving
+        } else {
+            Replication::Waiting
+        }
+    }
+}
+
+/// How long a follower takes to replace a broken connection. A shorter lack of one means nothing.
+fn reconnection_time(seen: &Observation) -> Duration {
+    seen.limits.lease + seen.limits.retransmission
+}
+
+/// The voters without gaps, when a majority has had gaps and one of them two. Lost packets also
+/// leave gaps, but seldom on most links at once.
+///
+/// Each gap may be too short for an election, but a request to a follower needs several
+/// connections, and TCP may repeat its packets into the next gap.
+fn near_side(seen: &Observation) -> Option<BTreeSet<u64>> {
+    let near = seen.others.iter().filter(|voter| voter.gaps == 0);
+    let near: BTreeSet<u64> = near.map(|voter| voter.id).collect();
+    let is_repeated = seen.others.iter().any(|voter| voter.gaps > 1);
+    let far_count = seen.others.len() - near.len();
+    (is_repeated && seen.is_quorum_without_leader(far_count)).then_some(near)
+}
