@@ -20,16 +20,15 @@ use raft_state::{
 };
 
 use crate::handlers::delete::{self, DeleteOptions, Deleted};
-use crate::handlers::{create, delete_collection, patch, update};
 use crate::request::query::query_of;
 use crate::request::request_id::{
     self, CREATED, DELETED, FAILED, IdForms, IdentifiedWrite, UPDATED,
 };
-use crate::request::{Context, Query, RequestBody};
+use crate::request::{Context, Query, RequestBody, WriteVerb};
 use crate::response::table::Form;
 use crate::response::{json as respond, warning};
 use crate::storage::{cached_forms, codec};
-use crate::{Api, Status, custom, subresources};
+use crate::{Api, Status, custom, handlers, subresources};
 
 /// A longer refusal is recorded by its code and reason alone, so that it does not take the room of
 /// many ids.
@@ -39,7 +38,7 @@ const IGNORED: &str = "Idempotency-Key is ignored until all masters are upgraded
 
 /// What a write is about, beside its context.
 pub(crate) struct Route<'a> {
-    pub(crate) verb: &'static str,
+    pub(crate) verb: WriteVerb,
     pub(crate) name: &'a str,
     pub(crate) subresource: &'a str,
     pub(crate) form: Form,
@@ -98,7 +97,7 @@ impl Write<'_> {
             warning::write(response.headers_mut(), &[IGNORED.to_owned()]);
             return Ok(response);
         }
-        if self.route.verb == "deletecollection" {
+        if self.route.verb == WriteVerb::DeleteCollection {
             return self.delete_collection().await;
         }
         if request_id::find(store, &self.id)?.is_none() {
@@ -129,27 +128,14 @@ impl Write<'_> {
     async fn run(&self) -> Result<Response, Status> {
         let Self { api, context, method, query, body, .. } = self;
         let Route { verb, name, subresource, form } = self.route;
-        match verb {
-            _ if subresource == "binding" && name.is_empty() => {
-                Box::pin(subresources::serve_binding(api, context, method, None, body)).await
-            }
-            _ if !subresource.is_empty() => {
-                Box::pin(subresources::serve(
-                    api,
-                    context.clone(),
-                    method,
-                    (name, subresource),
-                    query,
-                    body,
-                    form,
-                ))
-                .await
-            }
-            "create" => Box::pin(create::serve(api, context, body, form)).await,
-            "update" => Box::pin(update::serve(api, context, name, body, form)).await,
-            "patch" => Box::pin(patch::serve(api, context, name, "", query, body, form)).await,
-            "delete" => Box::pin(delete::serve(api, context, name, query, body)).await,
-            _ => Box::pin(delete_collection::serve(api, context, query, body)).await,
+        if subresource.is_empty() {
+            handlers::write(api, context, verb, name, query, body, form).await
+        } else if subresource == "binding" && name.is_empty() {
+            Box::pin(subresources::serve_binding(api, context, method, None, body)).await
+        } else {
+            let names = (name, subresource);
+            let context = context.clone();
+            Box::pin(subresources::serve(api, context, method, names, query, body, form)).await
         }
     }
 
@@ -234,7 +220,7 @@ impl Write<'_> {
         let object = || codec::decode(context.kind, &entry);
         Ok(if route.subresource == "scale" {
             respond(code, subresources::shown_scale(context, &object()?), &[])
-        } else if route.verb == "delete" && effect == DELETED {
+        } else if route.verb == WriteVerb::Delete && effect == DELETED {
             delete::response(context, route.name, Deleted::Gone(object()?), &[])
         } else if effect == DELETED {
             // The update removed the last finalizer, so its own version was never stored.

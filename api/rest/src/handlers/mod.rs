@@ -16,3 +16,33 @@ mod selection;
 pub(crate) mod update;
 pub(crate) mod watch;
 pub(crate) mod watch_websocket;
+
+use std::sync::Arc;
+
+use axum::response::Response;
+
+use crate::request::{Context, Query, RequestBody, WriteVerb};
+use crate::response::table::Form;
+use crate::{Api, Status};
+
+/// Runs the handler of a verb that writes. Each is boxed, so that no caller's future is as large as
+/// the largest of them.
+pub(crate) async fn write(
+    api: &Arc<Api>,
+    context: &Context,
+    verb: WriteVerb,
+    name: &str,
+    query: &Query,
+    body: &RequestBody,
+    form: Form,
+) -> Result<Response, Status> {
+    match verb {
+        WriteVerb::Create => Box::pin(create::serve(api, context, body, form)).await,
+        WriteVerb::Update => Box::pin(update::serve(api, context, name, body, form)).await,
+        WriteVerb::Patch => Box::pin(patch::serve(api, context, name, "", query, body, form)).await,
+        WriteVerb::Delete => Box::pin(delete::serve(api, context, name, query, body)).await,
+        WriteVerb::DeleteCollection => {
+            Box::pin(delete_collection::serve(api, context, query, body)).await
+        }
+    }
+}

@@ -11,6 +11,7 @@ pub(crate) mod list_options;
 mod object_type;
 pub(crate) mod query;
 pub mod request_id;
+mod verb;
 pub(crate) mod write_options;
 
 pub(crate) use body::RequestBody;
@@ -18,3 +19,4 @@ pub(crate) use context::Context;
 pub(crate) use info::Resource;
 pub(crate) use object_type::ObjectType;
 pub(crate) use query::Query;
+pub(crate) use verb::{Verb, WriteVerb};

@@ -2,20 +2,20 @@
 
 use api_kinds::{Cause, Reason};
 
+use super::WriteVerb;
 use super::query::Query;
 use crate::Status;
 
 /// The longest name of a field manager, in bytes.
 const MANAGER_BYTES_MAX: usize = 128;
 
-/// Refuses invalid options of a verb. Reads have none of these, and a delete may bring its own in a
-/// body.
-pub(crate) fn check(verb: &str, query: &Query) -> Result<(), Status> {
+/// Refuses invalid options of a verb. A delete may bring its own in a body.
+pub(crate) fn check(verb: WriteVerb, query: &Query) -> Result<(), Status> {
     let kind = match verb {
-        "create" => "CreateOptions",
-        "update" => "UpdateOptions",
-        "patch" => "PatchOptions",
-        _ => return Ok(()),
+        WriteVerb::Create => "CreateOptions",
+        WriteVerb::Update => "UpdateOptions",
+        WriteVerb::Patch => "PatchOptions",
+        WriteVerb::Delete | WriteVerb::DeleteCollection => return Ok(()),
     };
     let mut causes = Vec::new();
     let mut refuse = |reason, field: &str, message| {
