@@ -25,9 +25,7 @@ use crate::certificates::certificate::Certificate;
 use crate::certificates::revocations::Revocations;
 use crate::config::Autopilot;
 use crate::context::Context;
-use crate::election::successor::{
-    choose_successor, choose_successor_except, is_last_voter_running,
-};
+use crate::election::handover::{is_last_voter_running, successor_at_shutdown};
 use crate::feature_level::FeatureLevels;
 use crate::leases::request::LeaseQueue;
 use crate::maintenance::write_refusal::CurrentRefusal;
@@ -368,11 +366,7 @@ impl Node {
             if now.current_leader != Some(now.id) || !status.borrow().leads {
                 return;
             }
-            // One that did not take over may be out of reach.
-            let Some(to) = choose_successor_except(&now, &tried).or_else(|| choose_successor(&now))
-            else {
-                return;
-            };
+            let Some(to) = successor_at_shutdown(&self.context, &now, &tried) else { return };
             tried.insert(to);
             tracing::info!(to, "handing leadership over");
             if raft.trigger().transfer_leader(to).await.is_err() {

@@ -11,13 +11,14 @@ use crate::context::Context;
 use crate::election::voter::{Event, Voter};
 
 mod fast_failover;
+pub(crate) mod handover;
 mod handover_policy;
-pub(crate) mod observation;
+mod observation;
 mod quorum_check;
 pub(crate) mod quorum_loss;
 mod reach;
 mod stall_timer;
-pub(crate) mod successor;
+mod successor;
 mod symptoms;
 mod timer;
 pub(crate) mod voter;

@@ -10,12 +10,13 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::election::reach::Reach;
+use crate::peer::disk_reports::DiskReports;
 use crate::types::{LogId, RaftMetrics, TypeConfig};
 
 /// When a heartbeat that has been acknowledged was sent.
 pub(super) type AckedAt = InstantOf<TypeConfig>;
 
-pub(crate) struct Observation {
+pub(super) struct Observation {
     pub(super) now: Instant,
     pub(super) id: u64,
     /// Whether this leader has yet to commit an entry of its term.
@@ -33,11 +34,12 @@ pub(crate) struct Observation {
     /// Whether its own data may fill its links.
     pub(super) is_sending_bulk: bool,
     pub(super) others: Vec<OtherVoter>,
+    pub(super) disks: DiskReports,
     pub(super) limits: Limits,
 }
 
-pub(crate) struct OtherVoter {
-    pub(crate) id: u64,
+pub(super) struct OtherVoter {
+    pub(super) id: u64,
     pub(super) kind: Option<MemberKind>,
     /// The last entry of the leader's log that it has stored.
     pub(super) matched: Option<LogId>,
@@ -65,7 +67,7 @@ pub(super) struct Limits {
 }
 
 impl Observation {
-    pub(crate) fn of(context: &Context, metrics: &RaftMetrics) -> Self {
+    pub(super) fn of(context: &Context, metrics: &RaftMetrics) -> Self {
         let followers = &context.peers.followers;
         let others = metrics.membership_config.voter_ids().filter(|id| *id != metrics.id);
         let committed = metrics.local_committed;
@@ -84,6 +86,7 @@ impl Observation {
             is_sending_snapshot: followers.is_sending_snapshot(),
             is_sending_bulk: followers.is_sending_bulk(),
             others: others.map(|id| OtherVoter::of(context, metrics, id)).collect(),
+            disks: followers.disks.lock().clone(),
             limits: Limits::of(context),
         }
     }
@@ -167,4 +170,68 @@ impl Limits {
 
 fn matched(metrics: &RaftMetrics, id: u64) -> Option<LogId> {
     *metrics.replication.as_ref()?.get(&id)?
+}
+
+#[cfg(test)]
+pub(super) mod fixtures {
+    use super::*;
+
+    pub(in crate::election) fn entry(index: u64) -> Option<LogId> {
+        let leader = openraft::impls::leader_id_adv::LeaderId { term: 1, node_id: 1 };
+        Some(LogId::new(leader, index))
+    }
+
+    /// Member 1 leads 2 and 3. All have entry 10, and 3 has answered last.
+    pub(in crate::election) fn healthy(now: Instant, acked: AckedAt) -> Observation {
+        let voter = |id: u64| OtherVoter {
+            id,
+            kind: Some(MemberKind::Master),
+            matched: entry(10),
+            acked: Some(acked + Duration::from_micros(id)),
+            silence: Some(Duration::ZERO),
+            round_trip: Duration::ZERO,
+            gaps: 0,
+            report: pb::FollowerReport {
+                timing: Some(pb::MemberTiming { leader_priority: 100, ..Default::default() }),
+                may_lead: true,
+                ..Default::default()
+            },
+        };
+        Observation {
+            now,
+            id: 1,
+            is_new: false,
+            last_index: Some(10),
+            stored: entry(10),
+            committed: entry(10),
+            applied: entry(10),
+            quorum_acked: Some(acked),
+            quorum_ack_age: Some(Duration::ZERO),
+            oldest_write: None,
+            is_sending_snapshot: false,
+            is_sending_bulk: false,
+            others: vec![voter(2), voter(3)],
+            disks: DiskReports { voters: 3, full: [].into(), with_room: [1, 2, 3].into() },
+            limits: Limits {
+                election: Duration::from_millis(400),
+                lease: Duration::from_millis(300),
+                round: Duration::from_millis(300),
+                round_trip: Duration::ZERO,
+                retransmission: Duration::from_millis(300),
+                fsync_stall: Duration::from_millis(1500),
+                fresh: Duration::from_secs(1),
+                lag_entries: 5,
+                own_priority: 100,
+            },
+        }
+    }
+
+    pub(in crate::election) fn voter(seen: &mut Observation, id: u64) -> &mut OtherVoter {
+        seen.others.iter_mut().find(|voter| voter.id == id).unwrap()
+    }
+
+    pub(in crate::election) fn fill_disks(seen: &mut Observation, members: &[u64]) {
+        seen.disks.full.extend(members);
+        seen.disks.with_room.retain(|id| !members.contains(id));
+    }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use crate::election::observation::{Observation, OtherVoter};
 use crate::election::reach::Reach;
 use crate::election::stall_timer::StallTimer;
+use crate::election::successor::{self, Goal};
 use crate::types::LogId;
 
 /// A preferred member leads after it has kept up for this long, so that one that keeps crashing
@@ -25,6 +26,8 @@ const SLOW_DISK_DIVISOR: u32 = 4;
 pub(super) struct Symptoms {
     /// The successor, if the leader's disk is stuck and those of a quorum are not.
     pub(super) faster_disk: Option<u64>,
+    /// The successor, if the leader's disk is full and a quorum has room.
+    pub(super) disk_with_room: Option<u64>,
     /// The successor, if it would serve more voters.
     pub(super) more_reachable: Option<u64>,
     /// The successor, if it has a higher priority.
@@ -70,6 +73,7 @@ impl SymptomTimers {
         let is_flapping = keeps_lapsing && !seen.is_sending_bulk;
         Symptoms {
             faster_disk: self.faster_disk(seen, awake),
+            disk_with_room: disk_with_room(seen),
             more_reachable: self.more_reachable(seen, &reach, awake),
             preferred: self.preferred(seen, &reach, awake),
             near_side: if is_flapping { near_side(seen) } else { None },
@@ -95,11 +99,11 @@ impl SymptomTimers {
                 && voter.has_answered_within(seen.limits.election)
                 && has_shown_it
         };
-        let fast = seen.others.iter().filter(|voter| is_fast(voter));
-        if !seen.is_quorum_without_leader(fast.clone().count()) {
+        let fast_count = seen.others.iter().filter(|voter| is_fast(voter)).count();
+        if !seen.is_quorum_without_leader(fast_count) {
             return None;
         }
-        fast.max_by_key(|voter| (voter.matched, voter.acked)).map(|voter| voter.id)
+        successor::choose(seen, Goal::SoonestElection, is_fast)
     }
 
     fn more_reachable(
@@ -115,8 +119,7 @@ impl SymptomTimers {
         if self.outreached.update((), is_outreached, awake) < reconnection_time(seen) {
             return None;
         }
-        let eligible = seen.others.iter().filter(|it| is_better(it) && seen.has_committed(it));
-        eligible.max_by_key(|voter| (reach.of(voter.id), voter.matched)).map(|voter| voter.id)
+        successor::choose(seen, Goal::MostServed, |it| is_better(it) && seen.has_committed(it))
     }
 
     fn locked_out(&mut self, seen: &Observation, reach: &Reach<'_>, awake: Duration) -> Vec<u64> {
@@ -139,8 +142,7 @@ impl SymptomTimers {
                 && keeps_up
                 && serves_as_many
         };
-        let eligible = seen.others.iter().filter(|voter| is_eligible(voter));
-        let best = eligible.max_by_key(|voter| (voter.priority(), voter.id)).map(|it| it.id);
+        let best = successor::choose(seen, Goal::HighestPriority, is_eligible);
         let duration = self.preferred.update(best, best.is_some(), awake);
         if duration >= PREFERRED_AFTER { best } else { None }
     }
@@ -177,6 +179,14 @@ impl SymptomTimers {
             Replication::Waiting
         }
     }
+}
+
+/// Writes go on until the successor leads: the reserve is large enough for them.
+fn disk_with_room(seen: &Observation) -> Option<u64> {
+    if !seen.disks.must_not_lead(seen.id) {
+        return None;
+    }
+    successor::choose(seen, Goal::MostServed, |voter| seen.disks.with_room.contains(&voter.id))
 }
 
 /// How long a follower takes to replace a broken connection. A shorter lack of one means nothing.

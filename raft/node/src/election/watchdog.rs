@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::context::Context;
+use crate::election::handover;
 use crate::election::handover_policy::{Action, Decision, HandoverPolicy, Reason, StayReason};
 use crate::election::observation::Observation;
-use crate::election::successor::hand_across;
 use crate::metrics::increment;
 use crate::types::RaftMetrics;
 
@@ -159,9 +159,9 @@ impl Watchdog<'_> {
             }
             Action::HandAcross { near, reason } => {
                 log_handover(reason, None);
-                let Context { raft, peers, .. } = self.context.clone();
+                let context = self.context.clone();
                 self.handover.spawn(async move {
-                    hand_across(&raft, &peers, &near).await;
+                    handover::across(&context, &near).await;
                 });
             }
             Action::PauseForElection => {
@@ -174,6 +174,7 @@ impl Watchdog<'_> {
 fn log_handover(reason: Reason, to: Option<u64>) {
     let why = match reason {
         Reason::StuckDisk => "the disk is stuck",
+        Reason::FullDisk => "the disk is nearly full",
         Reason::Unreachable => "another master would serve more voters",
         Reason::FlappingLinks => "links to a majority keep failing",
         Reason::StalledReplication => "no quorum gets this leader's entries",

@@ -22,7 +22,6 @@ use raft_state::{ClusterSetting, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::election::successor::choose_successor_except;
 use crate::feature_level::FeatureLevels;
 use crate::fence::Fence;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
@@ -30,6 +29,7 @@ use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::metrics::Metrics;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::discovery::send_hello;
+use crate::peer::disk_reports::DiskReports;
 use crate::peer::stored_logs::stored_entries;
 use crate::raft::Raft;
 use crate::state::applied::AppliedState;
@@ -150,6 +150,30 @@ struct Reports {
     diverged: Option<(u64, Instant)>,
     /// The lowest of those indexes that a member had not applied when it answered.
     missed: Option<u64>,
+}
+
+impl Reports {
+    fn disks(&self, voters: &BTreeSet<u64>) -> DiskReports {
+        let heard = voters.iter().filter(|id| self.latest.contains_key(id));
+        let (full, with_room) = heard.partition(|id| self.latest[id].is_low);
+        DiskReports { voters: voters.len(), full, with_room }
+    }
+}
+
+/// Writes are refused when too many disks are full, or when the leader's is and it knows no voter
+/// with room. If it knows one, its watchdog hands over.
+fn refusal_for_full_disks(disks: &DiskReports, leader: u64) -> Option<WriteRefusal> {
+    let which = if !disks.has_quorum_with_room() {
+        let ids: Vec<String> = disks.full.iter().map(u64::to_string).collect();
+        format!("members {}", ids.join(", "))
+    } else if disks.full.contains(&leader) && disks.with_room.is_empty() {
+        format!("member {leader}, which leads,")
+    } else {
+        return None;
+    };
+    let message =
+        format!("the disk of {which} is nearly full; make room there, or delete and compact");
+    Some(WriteRefusal { reason: RefusalReason::NoSpace, message })
 }
 
 /// Checks the members while this one leads.
@@ -325,6 +349,8 @@ impl ConsistencyChecker {
         } else if let Some(earlier) = reports.latest.get_mut(&member) {
             earlier.is_low = false;
         }
+
+        let disks = reports.disks(&voters);
         let refusal = if let Some((index, _)) =
             reports.diverged.filter(|(_, found)| found.elapsed() < TIMEOUT)
         {
@@ -333,12 +359,9 @@ impl ConsistencyChecker {
             );
             Some(WriteRefusal { reason: RefusalReason::Diverged, message })
         } else {
-            let low = voters
-                .iter()
-                .filter(|voter| reports.latest.get(voter).is_some_and(|report| report.is_low));
-            let heard = reports.latest.keys().copied().collect();
-            self.act_on_full_disks(&voters, &heard, &low.copied().collect())
+            refusal_for_full_disks(&disks, self.peers.headers.id)
         };
+        *self.peers.followers.disks.lock() = disks;
         self.responder.write_refusal.set(refusal);
     }
 
@@ -373,40 +396,6 @@ impl ConsistencyChecker {
         if reports.hashes.len() > INDEXES_MAX {
             reports.hashes.pop_first();
         }
-    }
-
-    /// Refuses writes when too many disks are full. A leader with a full disk hands over while the
-    /// voters with free space are a quorum.
-    fn act_on_full_disks(
-        &self,
-        voters: &BTreeSet<u64>,
-        heard: &BTreeSet<u64>,
-        low: &BTreeSet<u64>,
-    ) -> Option<WriteRefusal> {
-        let id = self.peers.headers.id;
-        let refuse = |which: &str| {
-            let message = format!(
-                "the disk of {which} is nearly full; make room there, or delete and compact"
-            );
-            Some(WriteRefusal { reason: RefusalReason::NoSpace, message })
-        };
-        if voters.len() - low.len() <= voters.len() / 2 {
-            let ids: Vec<String> = low.iter().map(u64::to_string).collect();
-            return refuse(&format!("members {}", ids.join(", ")));
-        }
-        if !low.contains(&id) {
-            return None;
-        }
-        // Writes go on meanwhile: the reserve is large enough for them.
-        let unfit = &(voters - heard) | low;
-        let Some(to) = choose_successor_except(&self.raft.metrics().borrow_watched(), &unfit)
-        else {
-            return refuse(&format!("member {id}, which leads,"));
-        };
-        tracing::warn!(to, "the disk is nearly full: handing leadership over");
-        let raft = self.raft.clone();
-        tokio::spawn(async move { raft.trigger().transfer_leader(to).await });
-        None
     }
 
     fn request(&self, reports: &Reports, index: u64) -> pb::CompareRequest {

@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::peer::disk_reports::DiskReports;
+
 /// The round trip is the median of this many, so that a lost packet or a pause does not count.
 const SAMPLES: usize = 5;
 
@@ -91,6 +93,8 @@ pub(crate) struct Followers {
     pub(crate) lacks_quorum: AtomicBool,
     /// When a message of [`BULK_BYTES`] was last sent.
     pub(crate) bulk_sent: Mutex<Option<Instant>>,
+    /// From the answers to the consistency check.
+    pub(crate) disks: Mutex<DiskReports>,
     /// Each transfer of a snapshot holds a clone.
     pub(crate) snapshots: Arc<()>,
 }
@@ -106,6 +110,7 @@ impl Followers {
 
     pub(crate) fn clear(&self) {
         self.all.lock().clear();
+        *self.disks.lock() = DiskReports::default();
     }
 
     pub(crate) fn is_sending_snapshot(&self) -> bool {

@@ -12,6 +12,7 @@ pub(crate) mod address_book;
 pub(crate) mod connections;
 pub(crate) mod convert;
 pub(crate) mod discovery;
+pub(crate) mod disk_reports;
 pub(crate) mod followers;
 pub(crate) mod headers;
 pub(crate) mod heartbeat_stream;

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use raft_node::Timing;
+use raft_node::{Limits, Timing};
 use raft_state::store::Store;
 use tokio::time::timeout;
 
@@ -29,6 +29,20 @@ async fn a_leader_behind_a_closed_port_hands_over_once() {
         assert!(sees(cluster.node(other), &name).await);
     }
     assert_term_lasts(&cluster, cluster.leader_other_than(closed).await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_locked_out_follower_does_not_move_leadership_to_a_full_disk() {
+    let cluster = start_steady().await;
+    cluster.settle().await;
+    let leader = cluster.leader().await;
+    let locked_out = leader % 3 + 1;
+    // Below the reserve, and above the quarter of it at which a member stores no entries.
+    let free_bytes = Limits::default().reserve_bytes / 2;
+    cluster.faults.fill_disk(locked_out % 3 + 1, Some(free_bytes));
+    cluster.create_one(leader).await;
+    cluster.faults.block(locked_out, leader);
+    assert_term_lasts(&cluster, leader).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -19,6 +19,7 @@ const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     StuckDisk,
+    FullDisk,
     /// Followers cannot connect to it, and could to another voter.
     Unreachable,
     LowerPriority,
@@ -129,7 +130,8 @@ impl HandoverPolicy {
         };
 
         // A comparison with the other disks has shown that the fault is this member's own.
-        let is_exempt = matches!(action, Action::Transfer { reason: Reason::StuckDisk, .. });
+        let is_exempt =
+            matches!(action, Action::Transfer { reason: Reason::StuckDisk | Reason::FullDisk, .. });
         let is_flapping = symptoms.near_side.is_some();
         let allowance =
             if is_flapping { &mut self.flapping_allowance } else { &mut self.allowance };
@@ -157,6 +159,7 @@ impl HandoverPolicy {
 fn remedy(seen: &Observation, symptoms: &Symptoms, has_tried_across: bool) -> Option<Action> {
     let transfers = [
         (symptoms.faster_disk, Reason::StuckDisk),
+        (symptoms.disk_with_room, Reason::FullDisk),
         (symptoms.more_reachable, Reason::Unreachable),
         (symptoms.preferred, Reason::LowerPriority),
     ];
@@ -181,6 +184,7 @@ fn remedy(seen: &Observation, symptoms: &Symptoms, has_tried_across: bool) -> Op
     }
 }
 
+/// A full disk is none: followers report it, and may lead again as soon as they have room.
 fn has_fault(symptoms: &Symptoms) -> bool {
     symptoms.faster_disk.is_some()
         || symptoms.more_reachable.is_some()

@@ -1,65 +1,14 @@
-use api_proto::peer as pb;
-use raft_state::store::MemberKind;
-
 use super::Action::{HandAcross, PauseForElection, Transfer};
 use super::Reason::*;
 use super::*;
-use crate::election::observation::{AckedAt, Limits, OtherVoter};
+use crate::election::observation::AckedAt;
+use crate::election::observation::fixtures::{entry, fill_disks, healthy, voter};
 
 const CHECK: Duration = Duration::from_millis(25);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// What is wrong with a healthy cluster, so many milliseconds after it began.
 type Fault = fn(&mut Observation, u64);
-
-fn entry(index: u64) -> Option<LogId> {
-    let leader = openraft::impls::leader_id_adv::LeaderId { term: 1, node_id: 1 };
-    Some(LogId::new(leader, index))
-}
-
-/// Member 1 leads 2 and 3. All have entry 10, and 3 has answered last.
-fn healthy(now: Instant, acked: AckedAt) -> Observation {
-    let voter = |id: u64| OtherVoter {
-        id,
-        kind: Some(MemberKind::Master),
-        matched: entry(10),
-        acked: Some(acked + Duration::from_micros(id)),
-        silence: Some(Duration::ZERO),
-        round_trip: Duration::ZERO,
-        gaps: 0,
-        report: pb::FollowerReport {
-            timing: Some(pb::MemberTiming { leader_priority: 100, ..Default::default() }),
-            may_lead: true,
-            ..Default::default()
-        },
-    };
-    Observation {
-        now,
-        id: 1,
-        is_new: false,
-        last_index: Some(10),
-        stored: entry(10),
-        committed: entry(10),
-        applied: entry(10),
-        quorum_acked: Some(acked),
-        quorum_ack_age: Some(Duration::ZERO),
-        oldest_write: None,
-        is_sending_snapshot: false,
-        is_sending_bulk: false,
-        others: vec![voter(2), voter(3)],
-        limits: Limits {
-            election: Duration::from_millis(400),
-            lease: Duration::from_millis(300),
-            round: Duration::from_millis(300),
-            round_trip: Duration::ZERO,
-            retransmission: Duration::from_millis(300),
-            fsync_stall: Duration::from_millis(1500),
-            fresh: SECOND,
-            lag_entries: 5,
-            own_priority: 100,
-        },
-    }
-}
 
 /// The decisions of a leader that keeps a fault for so long, each with its time in milliseconds.
 fn decisions(fault: Fault, length: Duration) -> Vec<(u64, Decision)> {
@@ -79,10 +28,6 @@ fn decisions(fault: Fault, length: Duration) -> Vec<(u64, Decision)> {
 fn attempts(fault: Fault, length: Duration) -> Vec<(u64, Action)> {
     let actions = decisions(fault, length).into_iter().map(|(ms, it)| (ms, it.action));
     actions.filter(|(_, action)| !matches!(action, Action::Stay(_))).collect()
-}
-
-fn voter(seen: &mut Observation, id: u64) -> &mut OtherVoter {
-    seen.others.iter_mut().find(|voter| voter.id == id).unwrap()
 }
 
 fn stuck_disk(seen: &mut Observation, _: u64) {
@@ -120,7 +65,17 @@ fn flapping(seen: &mut Observation, ms: u64) {
 #[test]
 fn a_leader_gives_way_for_a_fault_that_lasts() {
     let across = |reason| HandAcross { near: BTreeSet::new(), reason };
-    let cases: [(&str, Fault, u64, Action); 9] = [
+    let cases: [(&str, Fault, u64, Action); 11] = [
+        ("a full disk", |seen, _| fill_disks(seen, &[1]), 0, Transfer { to: 3, reason: FullDisk }),
+        (
+            "a full disk, and a follower that connects to nobody",
+            |seen, _| {
+                fill_disks(seen, &[1]);
+                voter(seen, 3).report.unreached = vec![1, 2];
+            },
+            0,
+            Transfer { to: 2, reason: FullDisk },
+        ),
         ("a stuck log", stuck_disk, 1500, Transfer { to: 3, reason: StuckDisk }),
         (
             "a stuck apply",
@@ -167,8 +122,17 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
 
 #[test]
 fn a_leader_stays_where_no_other_would_do_better() {
-    let cases: [(&str, Fault); 9] = [
+    let cases: [(&str, Fault); 12] = [
         ("no fault", |_, _| {}),
+        ("a majority of disks is full", |seen, _| fill_disks(seen, &[1, 2])),
+        ("a full disk, and the others have yet to report", |seen, _| {
+            fill_disks(seen, &[1]);
+            seen.disks.with_room.clear();
+        }),
+        ("a locked-out follower, and the third is full", |seen, ms| {
+            locked_out(seen, ms);
+            fill_disks(seen, &[3]);
+        }),
         ("a follower's disk is slow too", |seen, ms| {
             stuck_disk(seen, ms);
             voter(seen, 2).report.writing_us = Some(ms * 1000);
@@ -208,12 +172,13 @@ fn a_leader_stays_where_no_other_would_do_better() {
 }
 
 #[test]
-fn only_a_stuck_disk_gives_way_more_than_three_times_a_minute() {
+fn only_its_disk_makes_a_leader_give_way_often() {
     let times = |fault, length| -> Vec<u64> {
         attempts(fault, length).into_iter().map(|(ms, _)| ms).collect()
     };
     assert_eq!(times(locked_out, SECOND * 61), [600, 900, 1200, 60_600, 60_900]);
     assert_eq!(times(stuck_disk, SECOND * 3), [1500, 1800, 2100, 2400, 2700]);
+    assert_eq!(times(|seen, _| fill_disks(seen, &[1]), SECOND), [0, 300, 600, 900]);
 }
 
 #[test]

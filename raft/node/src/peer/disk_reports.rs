@@ -1,0 +1,28 @@
+//! Which voters have full disks, as their leader has heard, and what follows from that.
+//!
+//! A disk is full below its reserve. While the voters with room are a quorum, one of them leads and
+//! writes go on. Otherwise writes are refused, and any voter may lead.
+
+use std::collections::BTreeSet;
+
+/// A voter that is in neither set has yet to report.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct DiskReports {
+    pub(crate) voters: usize,
+    pub(crate) full: BTreeSet<u64>,
+    pub(crate) with_room: BTreeSet<u64>,
+}
+
+impl DiskReports {
+    /// Whether the voters that are not known to be full are a quorum.
+    pub(crate) fn has_quorum_with_room(&self) -> bool {
+        (self.voters - self.full.len()) * 2 > self.voters
+    }
+
+    /// Whether a voter hands over as soon as it leads. Nobody then hands over to it by choice.
+    /// Otherwise: one follower cannot connect to the leader, which hands over to the full one,
+    /// which hands back.
+    pub(crate) fn must_not_lead(&self, id: u64) -> bool {
+        self.full.contains(&id) && self.has_quorum_with_room()
+    }
+}
