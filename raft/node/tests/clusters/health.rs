@@ -58,6 +58,8 @@ async fn a_member_with_another_epoch_or_member_id_is_fenced() {
 async fn a_diverged_member_is_fenced_within_a_second_and_rebuilt() {
     for leads in [false, true] {
         let (mut cluster, exits) = start_with_exits().await;
+        // A new leader's own write of the feature level must not share the entry that is left out.
+        cluster.settle().await;
         let leader = cluster.leader().await;
         let victim = if leads { leader } else { cluster.follower().await };
         cluster.create_one(leader).await;
