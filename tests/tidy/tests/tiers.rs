@@ -9,8 +9,8 @@ use tests_tidy::{metadata, root, tracked_files};
 /// The commands of `./x` that are not harnesses.
 const TOOLS: &str = "up down reset start stop add remove replace recover status renew logs \
                      build release vendor nightly verify fix image cargo help";
-/// The same for `./x machines`.
-const MACHINE_TOOLS: &str = "up in kill start images down";
+/// The same for `./x machines`, and its verbs that are `./x vm` and `./x bench service`.
+const MACHINE_TOOLS: &str = "up in kill start images down vm bench";
 
 fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_default()
