@@ -266,7 +266,7 @@ hunt_planted=(env "TRIREME_BIN=$target/debug/trireme" "$target/debug/chaos" --pl
 python_packages=(python3:python3 '/usr/lib/python3*/ensurepip:python3-venv')
 node_packages=(
   "${python_packages[@]}" /usr/lib/python3/dist-packages/grpc:python3-grpcio
-  curl:curl openssl:openssl zstd:zstd ip:iproute2 pgrep:procps
+  mkfs.btrfs:btrfs-progs curl:curl openssl:openssl zstd:zstd ip:iproute2 pgrep:procps
 )
 test_packages=(
   "${node_packages[@]}" chromium:chromium valgrind:valgrind script:bsdutils systemd-analyze:systemd shellcheck:shellcheck

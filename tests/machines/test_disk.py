@@ -146,3 +146,36 @@ class SmallDisk(unittest.TestCase):
         self.assertEqual(self.removals("pvc-c")[3:], ["pvc-c"])
         self.nodes.until(NODE, lambda found: "released.trireme.io" not in str(found["metadata"]["annotations"]))
         self.assertTrue(holds(self.nodes.get("pods/serving")))
+
+    def test_an_evicted_pod_keeps_its_imported_image(self) -> None:
+        self.import_release("1")
+        self.start("app", image="localhost/app:1")
+        self.import_release("2")
+        self.fill(SHORT_MIB)
+        self.nodes.until("pods/app", lambda found: found["status"].get("reason") == "Evicted")
+
+        # Volumes come after images, so the agent has passed the image over when it erases this one.
+        self.nodes.restart("n1", list)
+        self.delete_volume("pvc-a", 8 * MIB)
+        ballast = self.root / ".ballast"
+        os.truncate(ballast, ballast.stat().st_size - 8 * MIB)
+        self.assertNotIn("app:1", self.removals("pvc-a"))
+
+    def test_one_volume_goes_on_btrfs_if_that_is_enough(self) -> None:
+        volumes = f"{ROOT}/local-volumes"
+        self.nodes.shell("n1", f"""truncate --size=2G /var/lib/btrfs; mkfs.btrfs --quiet /var/lib/btrfs
+            mkdir -p {volumes}; mount -o loop /var/lib/btrfs {volumes}""")
+        self.delete_volume("pvc-a", 60 * MIB)
+        self.delete_volume("pvc-b", 60 * MIB)
+        self.nodes.shell("n1", f"sync --file-system {volumes}")
+        threshold_mib = 2048 // 20
+        self.fill(threshold_mib - 20, "local-volumes")
+        self.nodes.shell("n1", f"sync --file-system {volumes}")
+
+        def free_mib() -> int:
+            disk = os.statvfs(self.root / "local-volumes")
+            return disk.f_bavail * disk.f_frsize // MIB
+
+        self.removals("pvc-a")
+        wait_for("the space to show", lambda: free_mib() > threshold_mib)
+        self.assertEqual(self.volumes(), ["pvc-b"])

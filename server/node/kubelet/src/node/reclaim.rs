@@ -30,6 +30,9 @@ const RETRY_PERIOD: Duration = Duration::from_secs(10);
 const IMAGE_PERIOD: Duration = Duration::from_secs(120);
 /// For containerd to delete the layers of a full node.
 const COLLECTION_LIMIT: Duration = Duration::from_secs(30);
+/// For a file system to commit, which first writes what all pods have buffered. An eviction waits
+/// meanwhile.
+const SYNC_LIMIT: Duration = Duration::from_secs(15);
 /// For freed space to show: runtimes, and file systems such as XFS, free it in the background.
 const SETTLE_LIMIT: Duration = Duration::from_secs(5);
 /// Between two looks at the disk during that time.
@@ -279,11 +282,20 @@ impl Pass<'_> {
     async fn settle(&self) {
         // Another runtime, or a disk without room for a lease, leaves only the wait.
         let _ = timeout(COLLECTION_LIMIT, collect_layers(self.context)).await;
+        // btrfs shows freed space only after its next commit, which may be 30 s away.
+        if !self.is_met() {
+            let _ = timeout(SYNC_LIMIT, sync_file_system(self.directory.to_owned())).await;
+        }
         let deadline = Instant::now() + SETTLE_LIMIT;
         while !self.is_met() && Instant::now() < deadline {
             sleep(SETTLE_POLL).await;
         }
     }
+}
+
+async fn sync_file_system(directory: PathBuf) -> Result<()> {
+    let sync = move || Ok(rustix::fs::syncfs(std::fs::File::open(directory)?)?);
+    tokio::task::spawn_blocking(sync).await?
 }
 
 fn finished_containers(context: &Context) -> Vec<(Arc<PodHandle>, Instance)> {

@@ -1,15 +1,18 @@
 //! The images that the reclaimer may remove, each with the time since its last use.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use server_pod_planner::policy::reclaim::{Candidate, Class};
+use server_pod_planner::policy::eviction::EVICTED;
+use server_pod_planner::policy::reclaim::{Candidate, Class, ImageUser};
 use server_pod_planner::spec::containers;
 use tokio::time::timeout;
 
 use crate::containerd::PAUSE_IMAGE;
 use crate::context::Context;
+use crate::pod_table::PodHandle;
 
 /// For the agent to read the archives that it finds at its start. An eviction waits no longer than
 /// for a pod's release.
@@ -24,7 +27,11 @@ pub async fn list(context: &Context) -> Result<Vec<Candidate>> {
                 .await;
     }
     let images = context.runtime.images().await?;
+    // In this order, so that a pod that is evicted meanwhile is in one of the two.
     let used = used(context).await?;
+    let mut evicted = context.pods.all();
+    evicted.retain(|handle| is_evicted(handle));
+    let of_evicted = images_of(context, &evicted).await;
 
     let now = Instant::now();
     let archived = context.archived_images.lock();
@@ -37,14 +44,22 @@ pub async fn list(context: &Context) -> Result<Vec<Candidate>> {
             if is_used { now } else { earlier_uses.get(&image.id).copied().unwrap_or(now) };
         uses.insert(image.id.clone(), last_use);
 
+        let user = if is_used {
+            ImageUser::Running
+        } else if of_evicted.contains(&image.id) {
+            ImageUser::Evicted
+        } else {
+            ImageUser::Nobody
+        };
         // An imported image has no digest of a repository.
-        let class =
-            if image.repo_digests.is_empty() { Class::ImportedImage } else { Class::PulledImage };
-        let is_archived =
-            archived.as_ref().map_or(class == Class::ImportedImage, |ids| ids.contains(&image.id));
+        let is_imported = image.repo_digests.is_empty();
+        let is_archived = archived.as_ref().map_or(is_imported, |ids| ids.contains(&image.id));
         // containerd 1.6 does not pin the pause image.
         let is_pinned = image.pinned || image.repo_tags.iter().any(|tag| tag == PAUSE_IMAGE);
-        if !is_used && !is_archived && !is_pinned {
+        if let Some(class) = Class::of_image(is_imported, user)
+            && !is_archived
+            && !is_pinned
+        {
             let name = image
                 .repo_tags
                 .iter()
@@ -63,11 +78,24 @@ pub async fn list(context: &Context) -> Result<Vec<Candidate>> {
     Ok(candidates)
 }
 
-/// The ids or digests of the images of all containers, of containers that pods have yet to start,
-/// and of image volumes.
+/// The ids or digests of the images of all containers, and of pods that hold resources.
 async fn used(context: &Context) -> Result<BTreeSet<String>> {
+    let mut used = images_of(context, &context.pods.active()).await;
+    let containers = context.runtime.containers(None).await?;
+    used.extend(containers.into_iter().map(|container| container.image_ref));
+    Ok(used)
+}
+
+/// The agent knows it before the API does, and only the API after a restart of the agent.
+fn is_evicted(handle: &PodHandle) -> bool {
+    let is_killed = handle.report().observed.kill.as_ref().is_some_and(|it| it.reason == EVICTED);
+    !handle.is_removed() && (is_killed || handle.pod().status().reason() == EVICTED)
+}
+
+/// The ids of the images that pods name, for containers and for volumes.
+async fn images_of(context: &Context, pods: &[Arc<PodHandle>]) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    for pod in context.pods.active().iter().map(|handle| handle.pod()) {
+    for pod in pods.iter().map(|handle| handle.pod()) {
         names.extend(containers::all(&pod).map(|container| container.spec.image().to_owned()));
         names.extend(
             pod.spec().volumes().iter().map(|volume| volume.image().reference().to_owned()),
@@ -75,16 +103,13 @@ async fn used(context: &Context) -> Result<BTreeSet<String>> {
     }
     names.remove("");
 
-    let mut used = BTreeSet::new();
+    let mut ids = BTreeSet::new();
     for name in names {
         // A name that the runtime refuses must not stop the reclaimer. A runtime that is down fails
         // the next call too.
         if let Ok(Some(image)) = context.runtime.image(&name).await {
-            used.insert(image.id);
+            ids.insert(image.id);
         }
     }
-    used.extend(
-        context.runtime.containers(None).await?.into_iter().map(|container| container.image_ref),
-    );
-    Ok(used)
+    ids
 }

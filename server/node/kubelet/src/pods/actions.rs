@@ -8,6 +8,7 @@ use api_kinds::pod::requests::ResourceList;
 use api_types::core::{Lifecycle, LifecycleHandler, Pod, PodStatus, ResourceRequirements};
 use api_types::node::RuntimeClass;
 use api_types::{Field, View};
+use server_pod_planner::policy::eviction::EVICTED;
 use server_pod_planner::spec::containers::{self, Container};
 use server_pod_planner::spec::redaction;
 use server_pod_planner::sync::{self, Action, Instance, Observed, Target, report, resize};
@@ -347,7 +348,7 @@ impl Executor {
         let unprepared = Box::pin(dra::unprepare(context, uid)).await;
         volumes::tear_down(context, &self.pod).await.and(unprepared)?;
         // Its logs and writable layers may be what has filled the disk.
-        if self.observed.kill.as_ref().is_some_and(|kill| kill.reason == "Evicted") {
+        if self.observed.kill.as_ref().is_some_and(|kill| kill.reason == EVICTED) {
             for instance in
                 self.observed.instances.iter().filter(|instance| !instance.sandbox_id.is_empty())
             {

@@ -258,7 +258,10 @@ impl Allocations {
             );
         }
         if let Some(condition) = pressure_against(pod, node) {
-            return reject("Evicted", &format!("The node had condition: [{condition}]."));
+            return reject(
+                super::eviction::EVICTED,
+                &format!("The node had condition: [{condition}]."),
+            );
         }
         let wanted = Allocation::of(pod).host_ports;
         if self

@@ -77,8 +77,11 @@ pub fn size_limit(volume: &Volume) -> Option<i64> {
     volume.empty_dir().size_limit().quantity().map(Quantity::value).filter(|bytes| *bytes > 0)
 }
 
+/// The reason in the status of an evicted pod.
+pub const EVICTED: &str = "Evicted";
+
 fn evicted(message: String) -> Kill {
-    Kill { grace_max_s: Some(0), ..Kill::new("Evicted", message) }
+    Kill { grace_max_s: Some(0), ..Kill::new(EVICTED, message) }
 }
 
 #[cfg(test)]

@@ -30,6 +30,31 @@ pub enum Class {
     DeletedVolume,
 }
 
+/// What still wants an image.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImageUser {
+    /// A container, or a pod that has yet to finish.
+    Running,
+    /// Only a pod that this node has evicted, and that still exists.
+    Evicted,
+    /// Nothing.
+    Nobody,
+}
+
+impl Class {
+    /// The class of an image that may be removed.
+    ///
+    /// An evicted pod keeps an image that no registry has. Otherwise: the disk is short, the node
+    /// evicts an application, removes its only image as unused, and can never start it again.
+    pub fn of_image(is_imported: bool, user: ImageUser) -> Option<Self> {
+        match (user, is_imported) {
+            (ImageUser::Running, _) | (ImageUser::Evicted, true) => None,
+            (ImageUser::Nobody, true) => Some(Self::ImportedImage),
+            (ImageUser::Evicted | ImageUser::Nobody, false) => Some(Self::PulledImage),
+        }
+    }
+}
+
 /// Something that no running pod needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
@@ -220,6 +245,17 @@ mod tests {
             (Goal::of_volumes(1000, 90, 80, 90), images_and_volumes),
         ] {
             assert_eq!(order(goal), expected, "{goal:?}");
+        }
+    }
+
+    #[test]
+    fn an_evicted_pod_keeps_only_an_imported_image() {
+        for (user, pulled, imported) in [
+            (ImageUser::Running, None, None),
+            (ImageUser::Evicted, Some(Class::PulledImage), None),
+            (ImageUser::Nobody, Some(Class::PulledImage), Some(Class::ImportedImage)),
+        ] {
+            assert_eq!([false, true].map(|it| Class::of_image(it, user)), [pulled, imported]);
         }
     }
 
