@@ -6,9 +6,10 @@ shopt -s extglob
 case " $* " in
   # These compute for longer than they compile.
   *' --crate-name '@(format|linearizable_cross_check|model_check|rules)' '*) ;;
-  # Level 0 would turn on debug assertions. The profile's own setting follows this one, and wins.
   *' -C opt-level='*' --test '*)
-    set -- "$1" -C debug-assertions=off "${@:2}" -C opt-level=0 -C overflow-checks=on ;;
+    # Level 0 would turn them on.
+    [[ " $* " = *' debug-assertions=on '* ]] || set -- "$@" -C debug-assertions=off
+    set -- "$@" -C opt-level=0 -C overflow-checks=on ;;
   # The mark of [profile.release.build-override] in Cargo.toml.
   *' -C codegen-units=15 '*) set -- "$@" -C opt-level=0 -C debug-assertions=off ;;
 esac
