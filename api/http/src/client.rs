@@ -271,7 +271,7 @@ mod tests {
     #[tokio::test]
     #[expect(deprecated, reason = "the process installs one provider for all of its TLS")]
     async fn a_self_signed_server_is_trusted_only_when_named() {
-        let key = rcgen::KeyPair::generate().unwrap();
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = rcgen::CertificateParams::new(["store.test".to_owned()]).unwrap();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         let chain = vec![params.self_signed(&key).unwrap().der().clone()];

@@ -43,3 +43,20 @@ fn nothing_promises_to_be_done_later() {
     }
     assert!(findings.is_empty(), "{findings:#?}");
 }
+
+/// rcgen's default curve changes between its versions.
+#[test]
+fn the_product_names_the_curve_of_new_keys() {
+    for path in tests_tidy::tracked_files() {
+        let is_product = ["api", "raft", "server"].iter().any(|top| path.starts_with(top));
+        if !is_product || path.extension().is_none_or(|ending| ending != "rs") {
+            continue;
+        }
+        let text = fs::read_to_string(tests_tidy::root().join(&path)).unwrap_or_default();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+        let is_test = path.components().any(|part| part.as_os_str() == "tests");
+        let has_default =
+            code.contains("KeyPair::generate()") || code.contains("simple_self_signed");
+        assert!(is_test || !has_default, "{path:?}: call trireme_pki::generate_key");
+    }
+}

@@ -135,8 +135,9 @@ mod tests {
         params.distinguished_name.push(DnType::OrganizationName, organization);
         (params.serial_number, params.not_before) =
             (Some(serial.into()), rcgen::date_time_ymd(1970, 1, 2));
-        let certificate =
-            params.self_signed(&KeyPair::generate().expect("a key")).expect("a certificate");
+        let certificate = params
+            .self_signed(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"))
+            .expect("a certificate");
         Certificate::parse(certificate.der()).expect("it is read")
     }
 

@@ -12,7 +12,7 @@ use api_types::{ConditionStatus, View, fill, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::LocalBoxFuture;
-use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair};
+use rcgen::{CertificateParams, DistinguishedName, DnType};
 use trireme_pki::{CertifiedKey, kubeconfig};
 use trireme_process::say;
 
@@ -80,7 +80,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 "note: your proxy-url and tls-server-name are not copied; `kubectl config set-cluster` sets them"
             );
         }
-        let key = KeyPair::generate()?;
+        let key = trireme_pki::generate_key()?;
         let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, user.as_str());

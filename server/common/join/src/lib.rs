@@ -122,12 +122,12 @@ impl Keys {
         let path = dir.join(JOINING_KEY);
         if !path.exists() {
             std::fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))?;
-            write_secret(&path, &KeyPair::generate()?.serialize_pem())?;
+            write_secret(&path, &trireme_pki::generate_key()?.serialize_pem())?;
         }
         let peer = std::fs::read_to_string(&path)
             .with_context(|| format!("reading {}", path.display()))?;
         Ok(Self::Fresh {
-            api: Box::new(KeyPair::generate()?),
+            api: Box::new(trireme_pki::generate_key()?),
             peer: Box::new(KeyPair::from_pem(&peer)?),
         })
     }

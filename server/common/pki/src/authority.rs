@@ -170,7 +170,7 @@ pub(crate) fn ca_certificate(common_name: &str) -> CertificateParams {
 impl CertificateAuthority {
     /// A new authority, valid for [`CA_VALIDITY`].
     pub fn generate() -> Result<Self> {
-        let key = KeyPair::generate()?;
+        let key = crate::generate_key()?;
         Self::from_pem(ca_certificate("trireme-ca").self_signed(&key)?.pem(), key.serialize_pem())
     }
 
@@ -222,7 +222,7 @@ impl CertificateAuthority {
 
     /// Issues a certificate, valid for so long.
     pub fn issue_for(&self, subject: &Subject, validity: Duration) -> Result<CertifiedKey> {
-        self.certify(&KeyPair::generate()?.serialize_pem(), subject, validity)
+        self.certify(&crate::generate_key()?.serialize_pem(), subject, validity)
     }
 
     /// Issues a certificate for a key that exists.
@@ -381,7 +381,7 @@ mod tests {
         let authority =
             CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();
         let subject = Subject::master("m1");
-        let key = KeyPair::generate().unwrap();
+        let key = crate::generate_key().unwrap();
         let mut params = subject.certificate(2 * VALIDITY).unwrap();
         params.not_before += VALIDITY;
         let cert_pem = params.signed_by(&key, &authority.issuer).unwrap().pem();

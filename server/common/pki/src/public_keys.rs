@@ -74,14 +74,14 @@ mod tests {
     #[test]
     fn a_key_in_any_form_verifies_its_own_signatures_alone() {
         let (pair, other, random) =
-            (KeyPair::generate().unwrap(), KeyPair::generate().unwrap(), SystemRandom::new());
+            (crate::generate_key().unwrap(), crate::generate_key().unwrap(), SystemRandom::new());
         let sign = |pair: &KeyPair| {
             let algorithm = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
             let key = EcdsaKeyPair::from_pkcs8(algorithm, pair.serialized_der(), &random).unwrap();
             key.sign(&random, b"claims").unwrap().as_ref().to_vec()
         };
         let certificate = CertificateParams::default().self_signed(&pair).unwrap().pem();
-        let second = KeyPair::generate().unwrap().public_key_pem() + &pair.public_key_pem();
+        let second = crate::generate_key().unwrap().public_key_pem() + &pair.public_key_pem();
         for pem in [pair.public_key_pem(), pair.serialize_pem(), certificate, second] {
             let mut keys = PublicKeys::default();
             keys.add(pem.as_bytes()).unwrap();

@@ -10,7 +10,6 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use trireme_process::clock::now_us;
@@ -80,7 +79,7 @@ impl CertificateAuthority {
         );
         // A verifier finds an issuer by its name, which must therefore differ from that of every
         // earlier CA.
-        let (key, name) = (KeyPair::generate()?, format!("trireme-ca@{}", now_us()));
+        let (key, name) = (crate::generate_key()?, format!("trireme-ca@{}", now_us()));
         let certificates = format!(
             "{}\n{}",
             self.cert_pem.trim_end(),

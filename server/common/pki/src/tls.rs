@@ -84,7 +84,7 @@ pub fn subject(certificate: &CertificateDer<'_>) -> Option<(String, Vec<String>)
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, DnType, DnValue, KeyPair};
+    use rcgen::{CertificateParams, DnType, DnValue};
 
     use super::*;
     use crate::{CertificateAuthority, Subject};
@@ -113,7 +113,7 @@ mod tests {
             params.distinguished_name.push(DnType::CommonName, "root");
             // By its number, because rcgen keeps one value for each type.
             params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), last);
-            let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+            let certificate = params.self_signed(&crate::generate_key().unwrap()).unwrap();
             assert_eq!(subject(certificate.der()).map(|(user, _)| user).as_deref(), expected);
         }
     }

@@ -21,7 +21,7 @@ pub struct UpgradeKey(KeyPair);
 impl UpgradeKey {
     /// A new key.
     pub fn generate() -> Result<Self> {
-        Ok(Self(KeyPair::generate()?))
+        Ok(Self(crate::generate_key()?))
     }
 
     /// Reads a key.

@@ -51,7 +51,7 @@ impl FrontProxy {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
+        let key = trireme_pki::generate_key()?;
         let cert_pem = params.signed_by(&key, issuer)?.pem();
         Ok(Self { ca_pem, client: CertifiedKey { cert_pem, key_pem: key.serialize_pem() } })
     }

@@ -65,7 +65,7 @@ impl RequestSigner {
             }
         }
         params.serial_number = Some(raft_node::Certificate::new_serial().into());
-        let draft = params.signed_by(&KeyPair::generate()?, &self.issuer)?;
+        let draft = params.signed_by(&trireme_pki::generate_key()?, &self.issuer)?;
         let block =
             pem::Pem::new("CERTIFICATE", self.with_requested_subject(draft.der(), request)?);
         Ok(pem::encode_config(

@@ -217,7 +217,7 @@ mod tests {
     #[test]
     fn new_tokens_name_a_key_that_all_masters_know() {
         let (keyring, inherited) =
-            (Keyring::generate().unwrap(), rcgen::KeyPair::generate().unwrap());
+            (Keyring::generate().unwrap(), trireme_pki::generate_key().unwrap());
         let signer = |level: Feature, inherited, is_asked| {
             let keys = DerivedTokenKeys::from_keyring(
                 &keyring,

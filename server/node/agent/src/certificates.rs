@@ -331,7 +331,7 @@ fn is_past(stem: &Path, percent: i64) -> bool {
 }
 
 fn self_signed(names: Vec<String>) -> Result<CertifiedKey> {
-    let key = KeyPair::generate()?;
+    let key = trireme_pki::generate_key()?;
     Ok(CertifiedKey {
         cert_pem: CertificateParams::new(names)?.self_signed(&key)?.pem(),
         key_pem: key.serialize_pem(),

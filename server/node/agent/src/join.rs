@@ -17,7 +17,7 @@ use api_types::core::Node;
 use api_types::{View, typed};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use rcgen::{CertificateParams, DnType, KeyPair};
+use rcgen::{CertificateParams, DnType};
 use tokio::time::{sleep, timeout};
 use trireme_join::NodeToken;
 use trireme_pki::CertifiedKey;
@@ -114,7 +114,7 @@ pub(crate) async fn request_certificate(
     names: &[String],
     ttl_s: i32,
 ) -> Result<CertifiedKey> {
-    let (key, mut params) = (KeyPair::generate()?, CertificateParams::new(names)?);
+    let (key, mut params) = (trireme_pki::generate_key()?, CertificateParams::new(names)?);
     params.distinguished_name.push(DnType::CommonName, format!("system:node:{node}"));
     params.distinguished_name.push(DnType::OrganizationName, "system:nodes");
     let (signer, usage) = match names {

@@ -38,7 +38,7 @@ pub struct Authority {
 
 impl Authority {
     pub fn new() -> Self {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let pem = params.self_signed(&key).expect("an authority").pem();
@@ -46,7 +46,7 @@ impl Authority {
     }
 
     pub fn issue(&self, organization: &str) -> PeerTls {
-        let key = KeyPair::generate().expect("a key");
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::OrganizationName, organization);
         params.subject_alt_names = vec![SanType::DnsName(PEER_NAME.try_into().expect("a name"))];

@@ -74,7 +74,7 @@ fn has_signed(
 mod tests {
     use rcgen::{
         BasicConstraints, CertificateParams, CertifiedIssuer, ExtendedKeyUsagePurpose, IsCa,
-        KeyPair, date_time_ymd,
+        date_time_ymd,
     };
 
     use super::*;
@@ -95,7 +95,8 @@ mod tests {
         let no_ca = params(|params| params.is_ca = IsCa::ExplicitNoCa);
         let [ca, namesake, expired_ca, end_entity] =
             [&plain, &plain, &expired, &no_ca].map(|params| {
-                CertifiedIssuer::self_signed(params.clone(), KeyPair::generate().unwrap()).unwrap()
+                CertifiedIssuer::self_signed(params.clone(), trireme_pki::generate_key().unwrap())
+                    .unwrap()
             });
         let verifier = LenientVerifier {
             trusted: [&ca, &expired_ca, &end_entity].map(|issuer| issuer.der().clone()).to_vec(),
@@ -114,7 +115,7 @@ mod tests {
             ("expired issuer", &plain, &expired_ca, false),
             ("issuer is no CA", &plain, &end_entity, false),
         ] {
-            let leaf = params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap();
+            let leaf = params.signed_by(&trireme_pki::generate_key().unwrap(), issuer).unwrap();
             assert_eq!(accepts(leaf.der()), expected, "{case}");
         }
     }

@@ -34,8 +34,9 @@ pub(crate) fn reloading<T: Send + Sync + 'static>(
     if let (Some(hosts), Some([certificate, _])) = (&flags.self_signed_hosts, &flags.pair)
         && !certificate.exists()
     {
-        let new = rcgen::generate_simple_self_signed(hosts.clone())?;
-        CertifiedKey { cert_pem: new.cert.pem(), key_pem: new.signing_key.serialize_pem() }
+        let key = trireme_pki::generate_key()?;
+        let cert_pem = rcgen::CertificateParams::new(hosts.clone())?.self_signed(&key)?.pem();
+        CertifiedKey { cert_pem, key_pem: key.serialize_pem() }
             .write(&certificate.with_extension(""))?;
     }
     let latest = watch::Sender::new(Arc::new(build(flags)?));

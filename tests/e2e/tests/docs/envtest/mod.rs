@@ -65,15 +65,17 @@ impl Host {
         for (authority, leaf) in
             [("serving-ca", "apiserver"), ("sa-ca", "sa-signer"), ("client-cert-auth-ca", "admin")]
         {
-            let (mut ca, ca_key) =
-                (CertificateParams::default(), KeyPair::generate().expect("a key"));
+            let (mut ca, ca_key) = (
+                CertificateParams::default(),
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
+            );
             ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
             ca.distinguished_name.push(DnType::CommonName, authority);
             let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
             params.distinguished_name.push(DnType::CommonName, leaf);
             params.distinguished_name.push(DnType::OrganizationName, "system:masters");
             let (key, ca_pem) = (
-                KeyPair::generate().expect("a key"),
+                KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key"),
                 ca.self_signed(&ca_key).expect("signed").pem(),
             );
             let certificate = params.signed_by(&key, &Issuer::new(ca, ca_key)).expect("signed");

@@ -79,7 +79,7 @@ async fn a_group_name_gives_no_keys_and_attempts_are_audited() -> Result<()> {
         --requestheader-username-headers=X-Remote-User --requestheader-group-headers=X-Remote-Group";
     cluster.local(&flags.split(' ').collect::<Vec<_>>())?;
 
-    let (key, mut expected) = (KeyPair::generate()?, Vec::new());
+    let (key, mut expected) = (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, Vec::new());
     let mut expect = |method: &str, user: &str, code: u16| {
         expected.push(json!([format!("/trireme.v1.{method}"), user, code]))
     };
@@ -166,8 +166,14 @@ async fn a_token_admits_one_machine_which_may_ask_again() -> Result<()> {
         let answer = client.join(join_request(name, &token, key)?).await;
         Ok(answer.map(tonic::Response::into_inner).map_err(|status| status.code()))
     };
-    let (names, keys) =
-        (["a", "b", "c"], [KeyPair::generate()?, KeyPair::generate()?, KeyPair::generate()?]);
+    let (names, keys) = (
+        ["a", "b", "c"],
+        [
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        ],
+    );
     let answers =
         futures::future::try_join_all((0..3).map(|at| join(at, names[at], &keys[at]))).await?;
     let denied = Err(Code::PermissionDenied);

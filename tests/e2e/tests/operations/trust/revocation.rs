@@ -186,7 +186,8 @@ async fn a_certificate_that_expires_loses_its_open_connections() -> Result<()> {
     let read = |name: &str| fs::read_to_string(cluster.dir().join(name));
     let issuer =
         Issuer::from_ca_cert_pem(&read("ca.crt")?, KeyPair::from_pem(&read("pki/ca.key")?)?)?;
-    let (key, mut params) = (KeyPair::generate()?, CertificateParams::default());
+    let (key, mut params) =
+        (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, CertificateParams::default());
     params.distinguished_name.push(DnType::OrganizationName, "system:masters");
     // Long enough to connect on a busy machine.
     let end = SystemTime::now() + Duration::from_secs(8);
@@ -208,7 +209,10 @@ async fn an_expired_node_certificate_is_good_for_its_renewal_alone() -> Result<(
     let cluster = Cluster::up(1, 2)?;
     let read = |name: &str| fs::read_to_string(cluster.dir().join(name));
     let own = Issuer::from_ca_cert_pem(&read("ca.crt")?, KeyPair::from_pem(&read("pki/ca.key")?)?)?;
-    let forged = Issuer::from_ca_cert_pem(&read("ca.crt")?, KeyPair::generate()?)?;
+    let forged = Issuer::from_ca_cert_pem(
+        &read("ca.crt")?,
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+    )?;
     for path in ["/api/v1/nodes/node-1", "/api/v1/nodes/node-2"] {
         eventually("the Node exists", async || Ok(code(&cluster, 0, "admin", path).await? == 200))
             .await?;
@@ -221,7 +225,8 @@ async fn an_expired_node_certificate_is_good_for_its_renewal_alone() -> Result<(
         ("deleted", "system:nodes", &own, 403),
         ("node-1", "system:nodes", &own, 200),
     ] {
-        let (key, mut params) = (KeyPair::generate()?, CertificateParams::default());
+        let (key, mut params) =
+            (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?, CertificateParams::default());
         let request = params.serialize_request(&key)?.pem()?;
         params.distinguished_name.push(DnType::CommonName, format!("system:node:{node}"));
         params.distinguished_name.push(DnType::OrganizationName, group);

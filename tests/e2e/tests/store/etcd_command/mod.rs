@@ -134,12 +134,16 @@ impl Site {
             |name: String, text: String| fs::write(self.dir.path().join(name), text).unwrap();
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let ca = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+        let ca = CertifiedIssuer::self_signed(
+            params,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        )
+        .unwrap();
         write("ca.crt".to_owned(), ca.pem());
         for name in names {
             let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
             params.distinguished_name.push(DnType::CommonName, *name);
-            let key = KeyPair::generate().unwrap();
+            let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
             write(format!("{name}.crt"), params.signed_by(&key, &ca).unwrap().pem());
             write(format!("{name}.key"), key.serialize_pem());
         }
