@@ -60,3 +60,19 @@ fn the_product_names_the_curve_of_new_keys() {
         assert!(is_test || !has_default, "{path:?}: call trireme_pki::generate_key");
     }
 }
+
+/// A plain `cargo update` would bring back what the page rejects.
+#[test]
+fn the_lock_file_has_the_versions_that_are_held() {
+    let read = |path| fs::read_to_string(tests_tidy::root().join(path)).expect(path);
+    let page = read("docs/decisions/project/libraries.md");
+    let lock = read("Cargo.lock");
+    let (_, table) = page.split_once("| Crate | Held at |").expect("the table");
+    let rows: Vec<_> = table.lines().skip(2).take_while(|row| row.starts_with('|')).collect();
+    assert!(!rows.is_empty(), "the rows are found");
+    for row in rows {
+        let cells: Vec<_> = row.split('|').map(str::trim).collect();
+        let entry = format!("name = \"{}\"\nversion = \"{}\"\n", cells[1], cells[2]);
+        assert!(lock.contains(&entry), "Cargo.lock does not have this version: {row}");
+    }
+}
