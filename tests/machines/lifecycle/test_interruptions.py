@@ -17,6 +17,9 @@ class Interruptions(DatabaseCase):
     def test_an_upgrade_from_4788844(self) -> None:
         self.upgrade_from("4788844")
 
+    def test_an_upgrade_from_27fe0b2(self) -> None:
+        self.upgrade_from("27fe0b2")
+
     def upgrade_from(self, commit: str) -> None:
         self.power_on("m1", "m2", "m3", "n1")
         self.provide_release(commit)

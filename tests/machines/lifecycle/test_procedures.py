@@ -55,6 +55,9 @@ class Procedures(DatabaseCase):
         self.assertEqual(self.on("m1", "kubectl get nodes -o name"), "node/m1\n")
 
     def test_a_downgrade_and_an_upgrade_keep_the_database_running(self) -> None:
+        self.downgrade_and_upgrade("27fe0b2")
+
+    def test_a_downgrade_to_4788844(self) -> None:
         self.downgrade_and_upgrade("4788844")
 
     def test_a_downgrade_may_skip_a_release(self) -> None:
