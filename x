@@ -178,9 +178,12 @@ build_dev() {
 
 # Programs of tests are not optimised.
 wrap_rustc() {
+  # Ours calls the user's, such as sccache.
+  local configured
+  configured=$(sed -nsE 's/^ *rustc-wrapper *= *"(.*)".*/\1/p' .cargo/config.toml "${CARGO_HOME:-$HOME/.cargo}/config.toml" 2>/dev/null | head -n 1) || true
   # An outer ./x has done this, and the wrapper must not call itself.
   [ "${RUSTC_WRAPPER:-}" -ef tests/rustc-wrapper.sh ] ||
-    export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER:-} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
+    export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER-${CARGO_BUILD_RUSTC_WRAPPER-$configured}} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
   # Futures that are not optimised need more stack.
   export RUST_MIN_STACK=$((16 << 20))
 }
@@ -224,6 +227,8 @@ cmd_release() {
   [ "$(uname -m)" = x86_64 ] || die "a release is built on x86-64"
   has go || die "a release compiles containerd and runc with Go 1.26 or newer"
   [ -z "$(git status --porcelain)" ] || die "commit first: a release names its commit"
+  # jemalloc gets its own flags.
+  export EXTRA_CFLAGS=
   ensure_toolchain
   if [[ $(rustc --version) != "rustc $release_rust "* ]]; then
     has rustup || die "a release is built with Rust $release_rust: see https://rustup.rs"
@@ -347,7 +352,7 @@ starts_masters() { [[ $(cargo tree --locked --depth=1 --prefix=none "$@") = *tes
 second_tier_crates() { sed -n "s/^[a-z]/$1=&/p" tests/suite/second-tier-crates.txt; }
 
 cmd_test() {
-  local argument rest=() groups=quick,first is_dev= packages
+  local argument rest=() groups=quick,first is_dev= is_release= packages
   if [ "${1:-}" = --all ]; then
     [ $# = 1 ] || die "--all takes no arguments; select tests with ./x cargo test -p CRATE NAME"
     [ "$(id -u)" = 0 ] || die "--all needs root; ./x test does not"
@@ -365,25 +370,28 @@ cmd_test() {
   mapfile -t first_tier < <(echo --workspace; second_tier_crates --exclude)
   if [ "${1:-}" = --all ]; then test_all; return; fi
 
+  mapfile -t packages < <(selected_packages "$@")
   for argument; do
     case $argument in
       --dev) is_dev=1 ;;
       --quick) is_dev=1 groups=quick ;;
+      -r | --release) is_release=1 ;;
+      --all) die "--all takes no arguments; select tests with ./x cargo test -p CRATE NAME" ;;
       *) rest+=("$argument") ;;
     esac
   done
-  mapfile -t packages < <(selected_packages "$@")
-  if [ ${#packages[@]} != 0 ]; then
-    if [ "$groups" != quick ] && starts_masters "${packages[@]}"; then choose_dev_binary; fi
-    test_groups "$groups,planted" "${developer[@]}" "${rest[@]}"
-  elif [ -n "$is_dev" ]; then
-    [ "$groups" = quick ] || choose_dev_binary
-    compile "${developer[@]}" "${first_tier[@]}" --tests
-    test_groups "$groups,planted" "${developer[@]}" "${first_tier[@]}" "${rest[@]}"
+  local build=("${product[@]}") choose=choose_binary
+  if [ -z "$is_release" ] && [[ -n $is_dev || ${#packages[@]} != 0 ]]; then
+    build=("${developer[@]}") choose=choose_dev_binary groups+=,planted
+  fi
+
+  if [ ${#packages[@]} = 0 ]; then
+    [[ $groups != *first* ]] || "$choose"
+    compile "${build[@]}" "${first_tier[@]}" --tests
+    test_groups "$groups" "${build[@]}" "${first_tier[@]}" "${rest[@]}"
   else
-    choose_binary
-    compile "${product[@]}" "${first_tier[@]}" --tests
-    test_groups "$groups" "${product[@]}" "${first_tier[@]}" "${rest[@]}"
+    if [[ $groups = *first* ]] && starts_masters "${packages[@]}"; then "$choose"; fi
+    test_groups "$groups" "${build[@]}" "${rest[@]}"
   fi
 }
 
@@ -651,7 +659,7 @@ cmd_fix() {
 cmd_bench() {
   case ${1:-} in figures) bench_figures "${@:2}" ;; soak) bench_figures "$@" ;; esac
   if [ "${1:-}" = service ]; then cmd_machines bench "${@:2}"; return; fi
-  if [ "${1:-}" = node ]; then choose_binary; exec tests/machines/node_bench.py "${@:2}"; fi
+  if [ "${1:-}" = node ]; then asks_for_help "$@" || choose_binary; exec tests/machines/node_bench.py "${@:2}"; fi
   choose_binary
   compile "${product[@]}" -p tests-bench
   "$target/release/tests-bench" "$@"
@@ -817,8 +825,8 @@ cmd_cargo() {
   wrap_rustc
   line="${line%% -- *} "
   mapfile -t packages < <(selected_packages "$@"; [[ $line != *' --workspace '* ]] || echo --workspace)
-  if [[ ${1:-} = @(build|check|clippy|test) && ${#packages[@]} != 0 && $line != *' '@(-r|--release|--profile|--manifest-path)[\ =]* ]]; then
-    if [ "$1" = test ] && starts_masters "${packages[@]}"; then choose_dev_binary; fi
+  if [[ ${1:-} = @(b|build|c|check|clippy|t|test) && ${#packages[@]} != 0 && $line != *' '@(-r|--release|--profile|--manifest-path)[\ =]* ]]; then
+    if [[ $1 = t* ]] && starts_masters "${packages[@]}"; then choose_dev_binary; fi
     set -- "$1" "${developer[@]}" "${@:2}"
   fi
   cargo "$@"
@@ -843,5 +851,5 @@ shift || true
 case $command in -h | --help) command=help ;; esac
 declare -F "cmd_$command" >/dev/null || { cmd_help >&2; die "no such command: $command"; }
 # The subcommands of these three print their own help.
-if asks_for_help "$@" && [[ $command != @(bench|cargo|machines) || $1 = -* ]]; then cmd_help "$command"; exit; fi
+if asks_for_help "$@" && [[ $command != @(bench|cargo|machines) || $1 = @(-h|-help|--help) ]]; then cmd_help "$command"; exit; fi
 "cmd_$command" "$@"

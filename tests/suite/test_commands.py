@@ -17,7 +17,7 @@ from tools import TREE
 FAKE_CARGO = """#!/usr/bin/env bash
 case $1 in build | test) { printf '%s\\0' "$@"; echo; } >>"$CALLS" ;; *) exec "$REAL_CARGO" "$@" ;; esac
 """
-PRODUCT = ["up", "build", "test", "chaos release", "chaos -- true", "chaos --compose", "bench api", "sweep"]
+PRODUCT = ["up", "build", "test", "test -p raft-log --release", "chaos release", "chaos -- true", "chaos --compose", "bench api", "sweep"]
 DEVELOPER = ["up --dev", "test --dev", "test --quick", "sim 1", "chaos", "chaos --workload list", "planted", "test -p tests-e2e"]
 COMMANDS = re.findall(r"^cmd_(\w+)\(\)", (TREE / "x").read_text(), re.MULTILINE)
 
@@ -111,13 +111,20 @@ class Builds(unittest.TestCase):
             self.assert_no_copies(libraries_of_call(whole), compiled, f"test -p {name}")
 
     def test_one_crate_is_tested_without_the_crates_above_it(self):
-        self.assertEqual({library.name for library in libraries("test -p raft-state")} & {"raft_node", "api_rest", "trireme"}, set())
+        compiled = {library.name for library in libraries("test -p raft-state --all-targets")}
+        self.assertEqual(compiled & {"raft_node", "api_rest", "trireme"}, set())
 
     def test_only_the_developers_build_has_planted_bugs(self):
         for command in PRODUCT:
             self.assertEqual(features(libraries(command), "planted_bugs"), set(), command)
         for command in DEVELOPER:
             self.assertEqual(features(libraries(command), "planted_bugs"), {"active"}, command)
+
+    def test_planted_bugs_do_not_compile_with_optimization_alone(self):
+        with tempfile.TemporaryDirectory() as out:
+            command = ["rustc", "--edition=2024", "--crate-type=lib", "-O", '--cfg=feature="active"', "--emit=metadata", "--out-dir", out]
+            done = subprocess.run([*command, TREE / "tests/planted/src/lib.rs"], capture_output=True, text=True)
+        self.assertIn("only the developer's build may have planted bugs", done.stderr)
 
     def test_the_developers_build_has_assertions(self):
         for library in libraries("up --dev"):

@@ -5,6 +5,9 @@
 //! `TRIREME_PLANTED_BUG` names the one bug that is active in a process, and [`plant`] sets that of
 //! a thread (the simulator runs one world a thread).
 
+#[cfg(all(feature = "active", not(debug_assertions), not(doc)))]
+compile_error!("only the developer's build may have planted bugs, and never a release build");
+
 mod list;
 
 pub use list::{ALL, Bug, Finders};
