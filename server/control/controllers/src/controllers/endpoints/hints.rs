@@ -25,9 +25,9 @@ pub(super) fn assign<'a>(
     service: Object<'_, Service>,
     family: &mut Family<'a>,
 ) -> Option<Intent> {
-    let mut ready: Vec<&mut Backend<'a>> =
-        family.backends.iter_mut().filter(|backend| backend.is_ready).collect();
+    let ready = family.backends.iter_mut().filter(|backend| backend.is_ready);
     if is_topology_aware(&service) {
+        let mut ready: Vec<&mut Backend<'a>> = ready.collect();
         let message = |what: &str| format!("{what}, addressType: {}", family.address_type);
         return Some(match balance(view, &mut ready) {
             Ok(()) => service.normal(
