@@ -5,7 +5,7 @@ description: >-
 runs:
   using: composite
   steps:
-    # GitHub promises 14 GB, and CI's two builds alone take 12. These SDKs take over 20 GB of the same disk.
+    # GitHub promises 14 GB, and CI's two builds alone take 7. These SDKs take over 20 GB of the same disk.
     - if: runner.environment == 'github-hosted'
       shell: bash
       run: rm -rf /host/usr/local/{lib/android,.ghcup} /host/usr/share/{dotnet,swift} "$RUNNER_TOOL_CACHE/CodeQL"
