@@ -12,6 +12,8 @@ use crate::durations::{SEVERAL_ELECTIONS, start_steady};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_back_from_a_partition_causes_no_election() {
     let cluster = start_steady().await;
+    // A member that is cut off before it has heard of any leader is still founding the cluster.
+    cluster.settle().await;
     let leader = cluster.leader().await;
     let outsider = cluster.follower().await;
     let before = cluster.node(leader).status().borrow().term;

@@ -29,6 +29,8 @@ fn write(node: &Arc<Node>, name: &str) -> Writing {
 /// later.
 async fn leader_without_followers() -> (Cluster, u64, Vec<Writing>, Vec<Writing>) {
     let mut cluster = start_steady().await;
+    // The leader's own first writes would take the room of those below.
+    cluster.settle().await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader).clone();
     // After a first write, the start of the term is over.
