@@ -40,8 +40,9 @@ impl AdminHandler {
         let Some(seen) = self.observer.observe() else {
             return Answer::Later("this member does not lead".to_owned());
         };
-        match order {
-            Order::Status(_) => Answer::Status(self.status(&seen)),
+        let answer = match order {
+            Order::Status(_) => return Answer::Status(self.status(&seen)),
+            Order::Retreat(id) => return self.permit_step_down(id),
             Order::Add(member) => self.add(&seen, &member).await,
             Order::Kind(order) => {
                 self.set_kind(&seen, order.id, convert::kind_from_pb(order.kind())).await
@@ -50,13 +51,32 @@ impl AdminHandler {
             Order::Left(id) => self.remove_drained(&seen, id).await,
             Order::Address(order) => self.set_address(&seen, order.id, order.peer_address).await,
             Order::Started(member) => self.set_started_addresses(&seen, &member).await,
-            Order::Retreat(id) => {
-                if self.step_down_permit.take(id) {
-                    Answer::Done(String::new())
-                } else {
-                    Answer::Refused("another member is stepping down".to_owned())
-                }
-            }
+        };
+        match answer {
+            Answer::Refused(_) | Answer::Unknown(_) => self.confirmed(&seen, answer).await,
+            _ => answer,
+        }
+    }
+
+    /// Gives an answer that changes nothing only if a quorum confirms the membership behind it. A
+    /// change is confirmed by its commit, and must not wait for a quorum before: a member's new
+    /// address may be what restores one.
+    async fn confirmed(&self, seen: &Observation, answer: Answer) -> Answer {
+        match self.changes.confirm_current(seen.at).await {
+            Ok(()) => answer,
+            Err(NotNow(why)) => Answer::Later(why),
+        }
+    }
+
+    async fn done_already(&self, seen: &Observation) -> Answer {
+        self.confirmed(seen, Answer::Done(String::new())).await
+    }
+
+    fn permit_step_down(&self, id: u64) -> Answer {
+        if self.step_down_permit.take(id) {
+            Answer::Done(String::new())
+        } else {
+            Answer::Refused("another member is stepping down".to_owned())
         }
     }
 
@@ -113,7 +133,7 @@ impl AdminHandler {
             ));
         }
         if seen.view.members.contains_key(&id) {
-            return Answer::Done(String::new());
+            return self.done_already(seen).await;
         }
 
         // A machine that lost its data joins under its old name, which is refused while the old
@@ -201,7 +221,7 @@ impl AdminHandler {
             Err(why) => return Answer::Refused(why),
         };
         if verified == *known {
-            return Answer::Done(String::new());
+            return self.done_already(seen).await;
         }
 
         let Address { name, peer: from, .. } = known;
@@ -212,11 +232,6 @@ impl AdminHandler {
             tracing::info!(member = member.id, from, to = verified.peer, "{name} has moved");
         }
         answer(self.changes.set_member(member.id, verified, seen.at).await, String::new())
-    }
-
-    /// The answer to a request that would change nothing in the membership that this member has.
-    async fn done_already(&self, seen: &Observation) -> Answer {
-        answer(self.changes.confirm_current(seen.at).await, String::new())
     }
 
     /// The answer to a request about an id that is not in the membership.
@@ -236,7 +251,7 @@ impl AdminHandler {
             return self.unknown(seen, to, MemberKind::Master);
         };
         if to == seen.view.leader {
-            return Answer::Done(String::new());
+            return self.done_already(seen).await;
         }
 
         if !known.voter {

@@ -197,7 +197,7 @@ async fn a_removed_member_notices_and_disturbs_nobody() {
 
 /// The others may have elected a leader, and changed the member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_without_a_quorum_does_not_say_that_a_change_is_made_already() {
+async fn a_leader_without_a_quorum_answers_no_order_from_its_own_membership() {
     let mut cluster = start_steady().await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader).clone();
@@ -205,16 +205,26 @@ async fn a_leader_without_a_quorum_does_not_say_that_a_change_is_made_already() 
     let members = node.status().borrow().members.clone();
     let address = &members.iter().find(|m| m.id == leader).expect("a member").peer_address;
     node.promote(leader, deadline()).await.expect("it votes already");
+    let taken = &members.iter().find(|m| m.id != leader).expect("a follower").peer_address;
     node.set_peer_address(leader, address, deadline()).await.expect("it is there already");
+    node.transfer(leader, deadline()).await.expect("it leads already");
+    let refused = node.set_peer_address(leader, taken, deadline()).await;
+    assert!(matches!(refused, Err(AdminError::Refused(_))), "{refused:?}");
 
     for follower in (1..=3).filter(|id| *id != leader) {
         cluster.kill(follower).await;
     }
     let soon = Instant::now() + Duration::from_millis(200);
-    let (promoted, moved) =
-        tokio::join!(node.promote(leader, soon), node.set_peer_address(leader, address, soon));
-    assert!(matches!(promoted, Err(AdminError::DeadlineExceeded(_))), "{promoted:?}");
-    assert!(matches!(moved, Err(AdminError::DeadlineExceeded(_))), "{moved:?}");
+    let answers: [_; 5] = tokio::join!(
+        async { node.promote(leader, soon).await.map(drop) },
+        async { node.promote(9, soon).await.map(drop) },
+        node.set_peer_address(leader, address, soon),
+        node.set_peer_address(leader, taken, soon),
+        node.transfer(leader, soon),
+    )
+    .into();
+    let is_unanswered = |answer| matches!(answer, &Err(AdminError::DeadlineExceeded(_)));
+    assert!(answers.iter().all(is_unanswered), "{answers:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
