@@ -123,12 +123,12 @@ struct FaultyDisks {
     kind: DiskFault,
     random: StdRng,
     masters: BTreeSet<usize>,
-    flipped: Vec<(usize, FlippedBit)>,
+    flipped: Option<(usize, FlippedBit)>,
 }
 
 fn disk(target: Target, kind: DiskFault, random: &mut StdRng) -> Box<dyn Fault> {
     let random = StdRng::seed_from_u64(random.random());
-    Box::new(FaultyDisks { target, kind, random, masters: BTreeSet::new(), flipped: Vec::new() })
+    Box::new(FaultyDisks { target, kind, random, masters: BTreeSet::new(), flipped: None })
 }
 
 fn disk_of(round: &Round, index: usize) -> Result<&Disk> {
@@ -204,7 +204,7 @@ impl Fault for FaultyDisks {
                     DiskFault::Bit => {
                         let flipped = disk.flip_bit(&mut self.random, ENDINGS);
                         start_damaged(round, index, flipped.as_ref()).await?;
-                        self.flipped.extend(flipped.map(|flipped| (index, flipped)));
+                        self.flipped = flipped.map(|flipped| (index, flipped));
                     }
                 }
             }
@@ -217,17 +217,16 @@ impl Fault for FaultyDisks {
     }
 
     /// Waits until the masters vote again: they may have had to rejoin. A flipped bit that was not
-    /// read by then is restored. It could cost the member's data at any later time, perhaps
+    /// noticed by then is restored. It could cost the member's data at any later time, perhaps
     /// together with another's, which no majority survives.
     fn recovered<'a>(&'a self, round: &'a Round, limit: Duration) -> BoxFuture<'a, bool> {
         async move {
             let votes = round.cluster.wait_voters(&self.masters, limit).await;
-            for (index, flipped) in &self.flipped {
-                if let Some(disk) = round.cluster.disk(*index) {
-                    disk.restore_bit(flipped);
-                }
-            }
-            votes
+            let Some((index, flipped)) = &self.flipped else { return votes };
+            restart_with_bit_restored(round, *index, flipped).is_ok()
+                && votes
+                && round.has_recovered(*index, limit).await
+                && round.cluster.wait_voter(*index, limit).await
         }
         .boxed()
     }
@@ -241,6 +240,13 @@ async fn start_damaged(round: &Round, index: usize, flipped: Option<&FlippedBit>
     if round.cluster.try_launch(index, EXIT_LIMIT).await? {
         return Ok(());
     }
+    restart_with_bit_restored(round, index, flipped)
+}
+
+/// A master that keeps running would keep the bit: the kernel and RocksDB read ahead in its open
+/// files, and it checks those blocks only when it needs them.
+fn restart_with_bit_restored(round: &Round, index: usize, flipped: &FlippedBit) -> Result<()> {
+    round.cluster.kill(index)?;
     disk_of(round, index)?.restore_bit(flipped);
     round.cluster.launch(index)
 }

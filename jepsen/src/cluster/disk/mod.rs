@@ -84,7 +84,7 @@ impl Disk {
         Some(FlippedBit { number, bit, byte: files.byte(number, bit), name })
     }
 
-    /// Flips a bit back, unless its byte was overwritten meanwhile.
+    /// Flips a bit back, unless its byte was overwritten meanwhile. No process may use the disk.
     pub fn restore_bit(&self, flipped: &FlippedBit) {
         let mut files = self.state.files.lock();
         if files.byte(flipped.number, flipped.bit) == flipped.byte {
@@ -104,6 +104,7 @@ impl Drop for Disk {
 #[cfg(test)]
 mod tests {
     use std::fs::{self, File};
+    use std::os::unix::fs::FileExt;
 
     use rustix::fs::{AtFlags, CWD, linkat};
 
@@ -129,6 +130,26 @@ mod tests {
         fs::hard_link(&first, &second).expect("a second name");
         fs::remove_file(&first).expect("one name less");
         linkat(&file, "", CWD, &third, AtFlags::EMPTY_PATH).expect("a third name");
+    }
+
+    /// Why a master is restarted when its bit is restored.
+    #[test]
+    fn an_open_file_keeps_a_flipped_bit_that_the_kernel_has_read_ahead() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let Some(disk) = mounted(directory.path()) else { return };
+        let path = disk.directory().join("table.sst");
+        let sound = [1; 4096];
+        fs::write(&path, sound).expect("written");
+        let flipped = disk.flip_bit(&mut seeded(1, "disk"), &[".sst"]).expect("a file to damage");
+        let file = File::open(&path).expect("readable");
+        file.read_exact_at(&mut [0], 0).expect("one byte");
+        disk.restore_bit(&flipped);
+
+        let mut read = [0; 4096];
+        file.read_exact_at(&mut read, 0).expect("all bytes");
+        assert_ne!(read, sound);
+        drop(file);
+        assert_eq!(fs::read(&path).expect("readable"), sound);
     }
 
     #[test]
