@@ -47,6 +47,7 @@ class ShopClient:
         self.moves: list[float] = []
         # Machines that are off, or about to be.
         self.avoided: set[str] = set()
+        self.sending = threading.Lock()
 
     def ask(self, method: str, address: str, path: str) -> tuple[int, str]:
         """The status is 0 when there is no response."""
@@ -87,8 +88,10 @@ class ShopClient:
             if (current := self.holder()) != holder:
                 holder = current
                 self.moves.append(time.monotonic())
-            request = Request(method, self.machines.addresses[name] if is_direct and name not in self.avoided else SITE, time.monotonic())
-            self.requests.append(request)
+            with self.sending:
+                address = self.machines.addresses[name] if is_direct and name not in self.avoided else SITE
+                request = Request(method, address, time.monotonic())
+                self.requests.append(request)
             threading.Thread(target=self.send, args=[request]).start()
 
     @contextlib.contextmanager
@@ -109,6 +112,12 @@ class ShopClient:
             yield
         finally:
             self.avoided = set()
+
+    @contextlib.contextmanager
+    def between_requests(self) -> Iterator[None]:
+        with self.sending:
+            self.take_requests(0)
+            yield
 
     def wait_until_served(self, streak: int = STREAK) -> None:
         first = len(self.requests)

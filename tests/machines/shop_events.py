@@ -189,7 +189,9 @@ class ShopEvents:
         self.day = next((day for day in DAYS if day > self.day), self.day + DAYS[0])
         print(f"  day {self.day}", flush=True)
         with self.same_containers():
-            self.machines.set_day(self.day)
+            # libpq counts its timeout for a connection by the time of day, so a step ends one that is being opened.
+            with self.client.between_requests():
+                self.machines.set_day(self.day)
             for name in NAMES:
                 self.shop.passes(f"""openssl x509 -in /etc/trireme/tls/apiserver.crt -noout -checkend {100 * 86400}
                     openssl x509 -in /var/lib/kubelet/pki/{name}.crt -noout -checkend {2 * 86400}; kubectl get nodes""", name)
