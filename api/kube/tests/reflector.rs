@@ -42,7 +42,7 @@ struct Master {
 impl Master {
     async fn start() -> Self {
         // An error means that another test has installed it.
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = own.signing_key.serialize_der().try_into().unwrap();
         let tls = ServerConfig::builder()

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use raft_proto::backup as pb;
 use raft_state::{Lease, Lineage, Revocation, RevocationKind, Scalars, VersionRecord};
-use ring::digest::{self, SHA256};
+use aws_lc_rs::digest::{self, SHA256};
 
 use crate::contents::push_version;
 use crate::frame::{self, FrameKind, MAGIC};

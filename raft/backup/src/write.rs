@@ -8,7 +8,7 @@ use prost::Message;
 use raft_proto::backup as pb;
 use raft_state::object_history::HistoryTable;
 use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Revision, Revocation, Snapshot};
-use ring::digest::{self, SHA256};
+use aws_lc_rs::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::history::{self, HistoryFrame};

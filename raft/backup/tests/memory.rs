@@ -14,7 +14,7 @@ use raft_state::object_history::HistoryDelta;
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{Command, Txn};
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 use tests_solo::{Solo, TestKeyring};
 
 /// With their values they take 20 MB, ten times what a restore may hold of them.

@@ -30,7 +30,7 @@ impl Credentials {
     /// # Errors
     /// When a file is missing or holds no PEM.
     pub fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Self> {
-        let _ = rustls::crypto::ring::default_provider().install_default();
+        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_file_iter(ca)
             .with_context(|| format!("reading {}", ca.display()))?
@@ -65,7 +65,7 @@ impl Credentials {
     /// # Panics
     /// Never: ring speaks TLS 1.2 and 1.3.
     pub fn insecure() -> Self {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         Self(Arc::new(
             api_client::unverified_tls(provider).expect("ring speaks the default versions"),
         ))

@@ -21,7 +21,7 @@ mod example;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kube_rs_example_works_through_the_load_balancer() -> anyhow::Result<()> {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let cluster = Cluster::up(3, 0)?;
     let kubeconfig = Kubeconfig::read_from(cluster.dir().join("kubeconfig"))?;
     let config =

@@ -4,7 +4,7 @@ use api_json::{Value, json};
 use api_kinds::Kind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ring::digest::{SHA256, digest};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use super::catalog::{self, Group, GroupVersion};
 use crate::api::Api;

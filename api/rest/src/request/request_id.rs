@@ -7,7 +7,7 @@ use api_kinds::Kind;
 use http::{HeaderMap, HeaderName};
 use raft_state::store::Store;
 use raft_state::{Action, Command, Expect, Feature, Keyring, RequestId, RequestRecord};
-use ring::digest;
+use aws_lc_rs::digest;
 
 use super::allowance::tenant_name;
 use crate::{Identity, Status};

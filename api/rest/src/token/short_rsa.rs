@@ -7,7 +7,7 @@
 use std::ops::Range;
 
 use num_bigint::BigUint;
-use ring::digest::{self, Algorithm, SHA256, SHA384};
+use aws_lc_rs::digest::{self, Algorithm, SHA256, SHA384};
 
 /// From Go's smallest key to ring's.
 const MODULUS_BITS: Range<u64> = 1024..2048;

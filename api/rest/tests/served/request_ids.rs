@@ -25,7 +25,7 @@ impl Keyring for DigestKeys {
 
     fn keyed_digests(&self, message: &[u8]) -> Vec<[u8; 16]> {
         let digest =
-            |key: &u8| ring::digest::digest(&ring::digest::SHA256, &[&[*key], message].concat());
+            |key: &u8| aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &[&[*key], message].concat());
         self.0.iter().map(|key| digest(key).as_ref()[..16].try_into().unwrap()).collect()
     }
 }

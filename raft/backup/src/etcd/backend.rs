@@ -6,7 +6,7 @@ use std::io;
 
 use bytes::Bytes;
 use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
-use ring::digest::{Context, SHA256};
+use aws_lc_rs::digest::{Context, SHA256};
 
 use super::live_keys::{decode, parse_version};
 use super::{FINISHED_COMPACT, SCHEDULED_COMPACT, bucket, import, parse_revision, users};

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::crypto::ring;
+use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
@@ -33,7 +33,7 @@ fn roots(tls: &PeerTls) -> Result<RootCertStore, Error> {
 
 /// The configuration of the peer port, and the certificate that it shows.
 pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Certificate>), Error> {
-    let provider = Arc::new(ring::default_provider());
+    let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = certificates(&tls.cert_pem)?;
     let own =
         chain.first().and_then(|leaf| Certificate::parse(leaf)).ok_or("there is no certificate")?;
@@ -52,7 +52,7 @@ pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Cer
 /// The configuration of connections to other members.
 fn client_config(tls: &PeerTls) -> Result<Arc<ClientConfig>, Error> {
     let chain = certificates(&tls.cert_pem)?;
-    let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots(tls)?)
         .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;

@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use anyhow::{Context, Result, bail};
 use futures::future::BoxFuture;
-use ring::digest::{SHA256, digest};
-use ring::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use trireme_pki::protocol::hex;
@@ -44,7 +44,7 @@ impl Token {
     /// The hash that the cluster stores once a machine has used the token: the first half of
     /// [`Token::hash`], and half a hash of the secret and these facts of the machine.
     pub fn claimed_hash(&self, machine: &[&[u8]]) -> [u8; 32] {
-        let mut claim = ring::digest::Context::new(&SHA256);
+        let mut claim = aws_lc_rs::digest::Context::new(&SHA256);
         for part in [self.secret.as_bytes()].iter().chain(machine) {
             claim.update(&(part.len() as u64).to_be_bytes());
             claim.update(part);

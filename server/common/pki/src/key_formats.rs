@@ -88,7 +88,7 @@ mod tests {
 
         assert!(matches!(key, PrivateKeyDer::Sec1(_)));
         assert_eq!(key.secret_der()[39..51], der(CURVE, P256));
-        rustls::crypto::ring::sign::any_supported_type(&key).unwrap();
+        rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).unwrap();
         assert_eq!(key_pair(&pem).unwrap().public_key_raw(), pair.public_key_raw());
         assert_eq!(to_sec1(&pem), Some(pem));
     }

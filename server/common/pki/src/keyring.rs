@@ -17,11 +17,11 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use raft_backup::WrappedKeys;
 use raft_state::Payload;
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use ring::digest::{SHA256, digest};
-use ring::hkdf::{HKDF_SHA256, Salt};
-use ring::rand::{SecureRandom, SystemRandom};
-use ring::{hmac, pbkdf2};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::{hmac, pbkdf2};
 
 use crate::encryption::{EncryptedResources, Envelope, KmsPlugin, WrappedFile};
 

@@ -4,7 +4,7 @@
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ring::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
 
@@ -65,8 +65,8 @@ fn public_key(block: &Pem) -> Result<Option<Vec<u8>>> {
 #[cfg(test)]
 mod tests {
     use rcgen::{CertificateParams, KeyPair};
-    use ring::rand::SystemRandom;
-    use ring::signature::EcdsaKeyPair;
+    use aws_lc_rs::rand::SystemRandom;
+    use aws_lc_rs::signature::EcdsaKeyPair;
 
     use super::*;
 

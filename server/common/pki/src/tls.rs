@@ -15,7 +15,7 @@ use crate::CertifiedKey;
 /// Makes ring the provider of cryptography: rustls refuses to choose when two are linked in.
 pub fn install_provider() {
     // An error means that it is installed already, which is as good.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {

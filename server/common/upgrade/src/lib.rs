@@ -17,7 +17,7 @@ mod inbox;
 use std::io::Read;
 
 use anyhow::{Context, Result, ensure};
-use ring::digest::SHA256;
+use aws_lc_rs::digest::SHA256;
 use serde::{Deserialize, Serialize};
 use trireme_pki::protocol::hex;
 use trireme_pki::upgrade_key::is_signed;
@@ -161,7 +161,7 @@ pub struct MachineStatus {
 
 /// SHA-256, as `sha256sum` prints it.
 pub fn digest(mut content: impl Read) -> std::io::Result<String> {
-    let mut sum = ring::digest::Context::new(&SHA256);
+    let mut sum = aws_lc_rs::digest::Context::new(&SHA256);
     let mut buffer = vec![0; 64 << 10];
     loop {
         match content.read(&mut buffer)? {

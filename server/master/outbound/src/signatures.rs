@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use api_rest::token::short_rsa::{self, Padding};
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
-use ring::digest::{self, SHA256, SHA384, SHA512};
+use aws_lc_rs::digest::{self, SHA256, SHA384, SHA512};
 use rustls::SignatureScheme;
 use rustls::crypto::WebPkiSupportedAlgorithms;
 use rustls::pki_types::alg_id::{
@@ -19,7 +19,7 @@ type Algorithm = &'static dyn SignatureVerificationAlgorithm;
 
 /// For certificates, and by scheme for handshakes.
 pub(super) static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> = LazyLock::new(|| {
-    let of_ring = rustls::crypto::ring::default_provider().signature_verification_algorithms;
+    let of_ring = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
     // TLS 1.3 uses only the first algorithm of a scheme.
     let with_sha512 = (SignatureScheme::ECDSA_NISTP521_SHA512, &FURTHER[..3]);
     let mapping = of_ring.mapping.iter().map(|(scheme, all)| (*scheme, with_short_keys(all)));

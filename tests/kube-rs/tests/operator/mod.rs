@@ -103,7 +103,7 @@ async fn reconcile(greeting: Arc<DynamicObject>, operator: Arc<Operator>) -> kub
 async fn an_operator_works_from_installation_to_removal() -> Result<()> {
     const NAME: &str = "greetings.example.com";
     const RIVAL: &str = "rivals.example.com";
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
     let cluster = Cluster::up(3, 0)?;
     let kubeconfig = Kubeconfig::read_from(cluster.dir().join("kubeconfig"))?;
     let client = kube::Config::from_custom_kubeconfig(kubeconfig, &KubeConfigOptions::default())

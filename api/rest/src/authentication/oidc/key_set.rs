@@ -8,8 +8,8 @@ use api_kinds::accessors::text;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use p521::ecdsa::signature::Verifier;
-use ring::digest::{SHA256, SHA384, SHA512};
-use ring::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
+use aws_lc_rs::digest::{SHA256, SHA384, SHA512};
+use aws_lc_rs::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
 use tokio::time::Instant;
 
 use crate::token::jwt::Unverified;

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use api_json::json;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use trireme_pki::encryption::{EncryptedResources, EncryptionConfig};
 
 pub struct Encryption {

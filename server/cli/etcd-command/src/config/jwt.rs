@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use ring::hmac;
-use ring::rand::SystemRandom;
-use ring::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
 use trireme_etcd_api::{JwtKeys, Settings};
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, parse_x509_pem};
 

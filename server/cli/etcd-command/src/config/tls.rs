@@ -30,7 +30,7 @@ impl Protocols {
         let allowed = version("tls-min-version", 0)?..=version("tls-max-version", 1)?;
         ensure!(!allowed.is_empty(), "--tls-min-version must not be above --tls-max-version");
 
-        let mut provider = rustls::crypto::ring::default_provider();
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
         let names = flags.take_list("cipher-suites");
         // As in Go, the list does not restrict TLS 1.3, and ChaCha20's names may lack the hash.
         provider.cipher_suites.retain(|suite| {

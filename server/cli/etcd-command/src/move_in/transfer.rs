@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use prost::Message;
 use raft_backup::etcd::wal::Entry;
 use raft_node::PeerIo;
-use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
+use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;

@@ -14,8 +14,8 @@ use api_kinds::accessors::{items, text};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
-use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use ring::hkdf::{HKDF_SHA256, Prk};
+use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Prk};
 use trireme_pki::encryption::{EncryptionConfig, KmsPlugin, WrappedKey};
 
 const ENCRYPTED: &[u8] = b"k8s:enc:";

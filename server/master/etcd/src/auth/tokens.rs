@@ -12,7 +12,7 @@ use api_proto::etcd::authpb::{Store, User};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use parking_lot::Mutex;
-use ring::hmac;
+use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
 use crate::settings::{JwtKeys, Settings};

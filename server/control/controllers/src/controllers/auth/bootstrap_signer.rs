@@ -6,7 +6,7 @@ use api_types::core::ConfigMap;
 use api_types::{MapOf, typed};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use ring::hmac;
+use aws_lc_rs::hmac;
 use serde::Serialize;
 
 use super::bootstrap_token::{BootstrapToken, PREFIX};
