@@ -212,12 +212,6 @@ impl Content {
         let bytes = self.read()?.ok_or(Error::MissingField(self.field))?;
         Ok(decode(&bytes))
     }
-
-    /// The same field, with a relative path starting at the working directory instead of the
-    /// kubeconfig's.
-    pub fn in_working_directory(&self) -> Self {
-        Self { kubeconfig: PathBuf::new(), ..self.clone() }
-    }
 }
 
 /// A copy of an entry that has these contents in its `-data` fields instead of file names.

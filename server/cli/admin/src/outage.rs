@@ -100,20 +100,17 @@ impl<'a> Outage<'a> {
             .members
             .iter()
             .filter_map(|member| member.report.as_ref())
-            .any(|report| report.hears_quorum.unwrap_or(report.leads || report.ready));
+            .any(|report| report.hears_quorum);
         (!has_leader).then_some(Self { members: &cluster.members })
     }
 
     /// The running member with the latest log.
     pub(crate) fn latest(&self) -> Option<&'a MemberReport> {
         let running =
-            || self.members.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
-        let has_terms = running().all(|(_, report)| report.last_term.is_some());
-        let latest = running().rev().max_by_key(|(member, report)| {
-            // Without terms, a longer log may end with entries of a deposed leader.
-            let rank = if has_terms { report.last_term } else { Some(report.committed_index) };
-            (rank, report.last_index, member.voter)
-        });
+            self.members.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
+        let latest = running
+            .rev()
+            .max_by_key(|(member, report)| (report.last_term, report.last_index, member.voter));
         latest.map(|(member, _)| member)
     }
 
@@ -128,10 +125,9 @@ impl<'a> Outage<'a> {
             };
         };
 
-        let term = report.last_term.map(|term| format!(" of term {term}")).unwrap_or_default();
         let is_latest = self.latest().is_some_and(|latest| latest.id == member.id);
         let rank = if is_latest { ", the latest among the running masters" } else { "" };
-        format!("has data up to entry {}{term}{rank}", report.last_index)
+        format!("has data up to entry {} of term {}{rank}", report.last_index, report.last_term)
     }
 
     pub(crate) fn summary(&self) -> String {
@@ -217,7 +213,7 @@ mod tests {
             voter: true,
             lacks_data: word == "empty",
             report: word.split_once('/').map(|(term, index)| MasterReport {
-                last_term: term.parse().ok(),
+                last_term: term.parse().unwrap(),
                 last_index: index.parse().unwrap(),
                 ..MasterReport::default()
             }),

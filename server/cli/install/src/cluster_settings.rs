@@ -11,7 +11,6 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use api_kube::Client;
 use trireme_master::ClusterSetting;
-use trireme_operations::monitoring::report::{self, MasterReport};
 use trireme_operations::settings::{PATH, SettingsBundle, is_settings_file};
 use trireme_pki::{CertifiedKey, keep_copy, read_file};
 use trireme_process::clock::now_us;
@@ -32,34 +31,20 @@ fn peer_client(address: &str) -> Result<Client> {
     Ok(Client::new(api_kube::Options { cert_pem: peer.cert_pem, key_pem: peer.key_pem, ..access })?)
 }
 
-/// The settings that a master runs with; `None` if it runs 0.4.0 or earlier.
-pub async fn fetch(address: &str) -> Result<Option<SettingsBundle>> {
-    let client = peer_client(address)?;
-    let report: MasterReport = api_json::from_value(client.get(report::PATH).await?)?;
-    if report.settings.is_none() {
-        return Ok(None);
-    }
-    Ok(Some(api_json::from_value(client.get(PATH).await?)?))
+/// The settings that a master runs with.
+pub async fn fetch(address: &str) -> Result<SettingsBundle> {
+    Ok(api_json::from_value(peer_client(address)?.get(PATH).await?)?)
 }
 
 /// The settings of the first master of `--join` that answers.
-async fn fetch_for_join(
-    args: &Args,
-    installation: &Installation,
-) -> Result<Option<SettingsBundle>> {
-    let mut found = None;
+async fn fetch_for_join(args: &Args, installation: &Installation) -> Result<SettingsBundle> {
+    let mut found = SettingsBundle::default();
     let ask = async || {
         let requests = installation.join.iter().map(|address| Box::pin(fetch(address)));
         found = futures::future::select_ok(requests).await?.0;
         Ok(())
     };
     wait_until(args.timeout, ask).await.context("reading the cluster's settings")?;
-
-    if found.is_none() {
-        say!(
-            "  warning: masters of 0.4.0 and earlier pass on few settings; give this one the others with --server-setting"
-        );
-    }
     Ok(found)
 }
 
@@ -70,18 +55,9 @@ pub async fn receive(
     client: &Client,
     installation: &mut Installation,
 ) -> Result<()> {
-    let inherited = inheritance::receive(steps, client).await?;
-    let bundle = match fetch_for_join(args, installation).await? {
-        Some(bundle) => {
-            take_addresses(&bundle.values, installation);
-            bundle
-        }
-        None => {
-            let mut bundle = location::read_published(client).await?;
-            bundle.values.extend(inherited);
-            bundle
-        }
-    };
+    inheritance::receive(steps, client).await?;
+    let bundle = fetch_for_join(args, installation).await?;
+    take_addresses(&bundle.values, installation);
 
     let received = accept(steps, bundle, &installation.server_settings)?;
     installation.server_settings.extend(received);
@@ -95,7 +71,7 @@ pub async fn receive_again(
     args: &Args,
     installation: &mut Installation,
 ) -> Result<()> {
-    let Some(bundle) = fetch_for_join(args, installation).await? else { return Ok(()) };
+    let bundle = fetch_for_join(args, installation).await?;
     take_addresses(&bundle.values, installation);
 
     let own = crate::settings::grouped(&args.server_settings);
@@ -106,7 +82,7 @@ pub async fn receive_again(
     changes.retain(|key, _| !own.contains_key(key));
     changes.extend(accept(steps, bundle, &own)?);
 
-    // Joins up to 0.4.0 passed on few settings, so no other master may have these.
+    // This master may be the only one that has these, so a copy of its file stays.
     let text = fs::read_to_string(SERVER_SETTINGS)?;
     let mut replaced = settings_file::parse(&text).context(SERVER_SETTINGS)?;
     replaced.retain(|key, values| {
@@ -199,13 +175,13 @@ pub async fn mark_outdated_if_edited(installation: &Installation) -> Result<()> 
 }
 
 /// Whether this machine's master runs with the cluster's settings as its files have them. `false`
-/// if the master does not report its settings.
+/// if it does not answer.
 async fn runs_with_its_files(installation: &Installation) -> bool {
     let compare = async {
         let address = installation.api().to_string();
         let started_s =
             now_us() / 1_000_000 - master::report(&address).await?.uptime_s.cast_signed();
-        let running = fetch(&address).await?.context("an earlier release")?;
+        let running = fetch(&address).await?;
         let mut in_file = settings_file::parse(&fs::read_to_string(SERVER_SETTINGS)?)?;
         in_file.retain(|key, _| ClusterSetting::find(key).is_some());
 

@@ -54,7 +54,7 @@ pub fn run() -> LocalBoxFuture<'static, Result<()>> {
 
 async fn fetch(address: &str) -> Result<Settings> {
     let answer = tokio::time::timeout(ANSWER_LIMIT, cluster_settings::fetch(address)).await;
-    Ok(answer.context("it does not answer")??.context("it runs 0.4.0 or earlier")?.values)
+    Ok(answer.context("it does not answer")??.values)
 }
 
 /// The settings as YAML, with the paths of files but never their content. `differences` are what

@@ -89,11 +89,10 @@ pub async fn check_published(client: &Client, transaction: &str) -> Result<()> {
     Ok(())
 }
 
-/// Gives a master that joins the files of its cluster, if that was taken over. Returns the settings
-/// at the take-over.
-pub async fn receive(steps: &Steps, client: &Client) -> Result<Settings> {
+/// Gives a master that joins the files of its cluster, if that was taken over.
+pub async fn receive(steps: &Steps, client: &Client) -> Result<()> {
     let found = match client.get(&format!("{CONFIG_MAPS}/{NAME}")).await {
-        Err(error) if error.code() == 404 => return Ok(Settings::new()),
+        Err(error) if error.code() == 404 => return Ok(()),
         found => found.with_context(|| format!("reading the ConfigMap {NAME}"))?,
     };
 
@@ -117,8 +116,7 @@ pub async fn receive(steps: &Steps, client: &Client) -> Result<Settings> {
         "the ConfigMap {NAME} names a path outside {TLS}"
     );
 
-    inheritance.write(steps)?;
-    Ok(inheritance.settings)
+    inheritance.write(steps)
 }
 
 fn keyring() -> Result<Keyring> {

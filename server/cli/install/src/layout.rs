@@ -116,6 +116,11 @@ impl Installation {
         path(&self.server_settings, "data-dir", STATE)
     }
 
+    /// Where the master records the other members.
+    pub(crate) fn member_list_dir(&self) -> PathBuf {
+        path(&self.server_settings, "member-list-dir", TLS)
+    }
+
     /// The node's images and volumes.
     pub fn root_dir(&self) -> PathBuf {
         path(&self.node_settings, "root-dir", "/var/lib/kubelet")

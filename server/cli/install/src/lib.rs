@@ -20,6 +20,7 @@ mod node;
 mod node_identity;
 mod preflight;
 mod private_master;
+mod quorum;
 mod reconfigure;
 mod runtime;
 mod settings;
@@ -34,7 +35,7 @@ pub mod upgrade;
 use std::fs;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use futures::future::LocalBoxFuture;
 use trireme_process::say;
 
@@ -67,6 +68,11 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
             preflight::check(&args, changes_cluster).await?
         };
 
+        if !changes_cluster && meets_other_builds(&installation)? {
+            let checked = upgrade::levels::check_running_cluster(&installation).await;
+            checked.context("nothing was changed")?;
+        }
+
         let steps = Steps::new(args.dry_run);
         let is_first = !installation.is_complete;
         if changes_cluster {
@@ -98,13 +104,20 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         }
         if installation.is_master {
             let started = master::install(&steps, &args, &mut installation, is_upgrade).await;
-            change.take_back_on_error(started)?;
+            // The node keeps its agent: a new one could learn neither pods nor Services.
+            if let Some(missing) = change.take_back_on_error(started)? {
+                change.finish(&args, &installation).await?;
+                missing.print_next_steps(&installation);
+                return Ok(());
+            }
         }
+        let upgrades_node = is_upgrade || units::runs_a_replaced_binary(units::NODE);
         if includes_node {
             Box::pin(kubelet::retire(&steps, &installation)).await?;
             let is_reissued = node_identity::reissue_if_revoked(&steps, &installation).await?;
             let started =
-                node::install(&steps, &args, &installation, is_upgrade || is_reissued).await;
+                Box::pin(node::install(&steps, &args, &installation, is_upgrade || is_reissued))
+                    .await;
             change.take_back_on_error(started)?;
         }
 
@@ -121,7 +134,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         Box::pin(backups::restore::finish(&steps, &args, &installation)).await?;
 
         print_outcome(&steps, &args, &installation, is_first).await;
-        if installation.is_node && (is_first || is_upgrade) {
+        if installation.is_node && (is_first || upgrades_node) {
             address_hint::print(&installation);
         }
         if installation.is_master {
@@ -142,6 +155,16 @@ async fn print_outcome(steps: &Steps, args: &Args, installation: &Installation, 
         }
         _ => say!("{} serves.", installation.name),
     }
+}
+
+/// Whether the command would start this build as a master of an existing cluster, which may be too
+/// old for it. A new master checks that when it has joined.
+fn meets_other_builds(installation: &Installation) -> Result<bool> {
+    if !installation.is_master || !installation.is_established() {
+        return Ok(false);
+    }
+    let running = fs::read(format!("/proc/{}/exe", units::main_pid(units::MASTER))).ok();
+    Ok(running != Some(steps::read_own_program()?))
 }
 
 /// Whether the command changes settings of the master, and nothing of the node. The node then stays

@@ -1,5 +1,6 @@
 //! The master of an installation: its user, certificates, settings, unit and kubeconfig.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,6 +16,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use trireme_agent::registries::{self, Registries};
 use trireme_join::{JoinOptions, NodeToken};
+use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_operations::monitoring::report::{self, MasterReport};
 use trireme_pki::keyring::Keyring;
 use trireme_pki::{
@@ -24,13 +26,13 @@ use trireme_process::clock::now_us;
 use trireme_process::say;
 
 use crate::args::{Args, JoinToken};
-use crate::backups::location;
 use crate::layout::{
     API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, ROOT_KUBECONFIG, SERVER_SETTINGS, TLS,
     USER,
 };
+use crate::quorum::{self, MissingQuorum};
 use crate::steps::{Steps, output, own_program, wait_until};
-use crate::{cluster_settings, node_identity, settings, units};
+use crate::{cluster_settings, node_identity, settings, units, upgrade};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
@@ -69,13 +71,15 @@ pub fn add_user(steps: &Steps) -> Result<bool> {
     Ok(has_user)
 }
 
-/// Installs the master, or brings an installed one up to date, and starts it.
+/// Installs the master, or brings an installed one up to date, and starts it. It then serves,
+/// unless this returns a [`MissingQuorum`].
 pub async fn install(
     steps: &Steps,
     args: &Args,
     installation: &mut Installation,
     is_upgrade: bool,
-) -> Result<()> {
+) -> Result<Option<MissingQuorum>> {
+    let may_lack_quorum = quorum::may_be_missing(args, installation);
     let has_user = add_user(steps)?;
     let is_new = !Path::new(SERVER_SETTINGS).exists();
     if is_new || !has_user {
@@ -113,16 +117,22 @@ pub async fn install(
     write_kubeconfig(steps, installation)?;
     link(steps, Path::new(kubeconfig::INSTALLED), ROOT_KUBECONFIG)?;
 
-    start(steps, installation, is_upgrade, args.timeout).await?;
+    start_unit(steps, installation, is_upgrade)?;
     if steps.is_dry_run {
-        return Ok(());
+        return Ok(None);
     }
+    tokio::select! {
+        served = Box::pin(wait_until_serving(steps, installation, args.timeout)) => served?,
+        missing = Box::pin(MissingQuorum::detect(installation)), if may_lack_quorum => {
+            return missing.map(Some);
+        }
+    }
+
     // A restore writes last, because a webhook's pod may need this machine's node.
-    if crate::backups::unfinished::is_unfinished() {
-        Ok(())
-    } else {
-        publish(steps, args, installation).await
+    if !crate::backups::unfinished::is_unfinished() {
+        publish(steps, args, installation).await?;
     }
+    Ok(None)
 }
 
 /// Starts the master, or restarts it if it is outdated, and waits until it serves.
@@ -132,15 +142,26 @@ pub async fn start(
     must_restart: bool,
     timeout: Duration,
 ) -> Result<()> {
+    start_unit(steps, installation, must_restart)?;
+    if steps.is_dry_run {
+        return Ok(());
+    }
+    wait_until_serving(steps, installation, timeout).await
+}
+
+fn start_unit(steps: &Steps, installation: &Installation, must_restart: bool) -> Result<()> {
     create_audit_directory(steps, installation)?;
     crate::kms::grant_access(steps)?;
     let service =
         if installation.shared.virtual_address.is_some() { NETWORK_PRIVILEGES } else { "" };
-    units::start(steps, units::MASTER, service, must_restart)?;
-    if steps.is_dry_run {
-        return Ok(());
-    }
+    units::start(steps, units::MASTER, service, must_restart)
+}
 
+async fn wait_until_serving(
+    steps: &Steps,
+    installation: &Installation,
+    timeout: Duration,
+) -> Result<()> {
     reissue_administrator_if_revoked(steps, installation).await?;
     let client = Client::new(access(vec![installation.api().to_string()])?)?;
     // No pod is admitted before its namespace has this ServiceAccount.
@@ -155,6 +176,25 @@ pub async fn report(address: &str) -> Result<MasterReport> {
     let client = Client::new(access(vec![address.to_owned()])?)?;
     let answer = tokio::time::timeout(REPORT_LIMIT, client.get(report::PATH)).await;
     Ok(api_json::from_value(answer.context("it does not answer")??)?)
+}
+
+/// The members and their reports, as the master at this address knows them. It needs no quorum.
+pub async fn members(address: &str) -> Result<Vec<MemberReport>> {
+    let client = Client::new(access(vec![address.to_owned()])?)?;
+    let answer = tokio::time::timeout(REPORT_LIMIT, client.get(cluster::PATH)).await;
+    let report: ClusterReport = api_json::from_value(answer.context("it does not answer")??)?;
+    Ok(report.members)
+}
+
+/// The API addresses of the masters that this machine's files name, and its own.
+pub fn known_addresses(installation: &Installation) -> BTreeSet<String> {
+    let listed =
+        trireme_master::listed_members(&installation.member_list_dir(), &installation.name);
+    let mut addresses = BTreeSet::from([installation.api().to_string()]);
+    addresses.extend(installation.join.iter().cloned());
+    addresses.extend(listed.into_iter().map(|member| member.api_address));
+    addresses.extend(trireme_agent::known_masters::read(&installation.node_tls_dir()));
+    addresses
 }
 
 /// Stores what other machines take from the cluster. It writes only what differs.
@@ -172,10 +212,6 @@ pub async fn publish(steps: &Steps, args: &Args, installation: &Installation) ->
             other => other?,
         }
     }
-
-    let changes_backups =
-        args.server_settings.iter().any(|(key, _)| location::is_backup_setting(key));
-    location::publish(&client, installation, changes_backups).await;
 
     let is_new_cluster = installation.join.is_empty() && !installation.is_complete;
     if is_new_cluster || args.registries.is_some() {
@@ -232,7 +268,7 @@ pub fn back_up(steps: &Steps, installation: &Installation) -> Result<String> {
     let file = names.find(is_free).context("no name for the backup is free")?;
 
     if steps.begin(format_args!("save a backup as {file}")) {
-        let master = format!("--master={}", installation.api());
+        let master = format!("--server={}", installation.api());
         let ca = format!("--ca={TLS}/ca.crt");
         let identity = format!("--identity={TLS}/admin");
         output(&[&program, "snapshot", "save", &file, &master, &ca, &identity])?;
@@ -257,6 +293,10 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
 
     authority()?.read_or_issue(&tls("admin"), &administrator())?;
     let client = Client::new(verified_access(installation.join.clone())?)?;
+    upgrade::levels::check_running_cluster(installation).await.with_context(|| {
+        let name = &installation.name;
+        format!("{name} was added, but not started (`trireme cluster remove {name}` undoes that)")
+    })?;
     node_identity::claim_for_master(&client, installation).await?;
     match client.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
         Ok(found) => {

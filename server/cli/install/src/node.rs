@@ -30,19 +30,6 @@ pub async fn install(
     installation: &Installation,
     is_upgrade: bool,
 ) -> Result<()> {
-    let start = Box::pin(start(steps, args, installation, is_upgrade));
-    if steps.is_dry_run || !units::runs_a_replaced_binary(units::NODE) {
-        return start.await;
-    }
-    trireme_node_network::without_dns_refusals(start).await
-}
-
-async fn start(
-    steps: &Steps,
-    args: &Args,
-    installation: &Installation,
-    is_upgrade: bool,
-) -> Result<()> {
     issue_missing_certificate(steps, installation)?;
     let text = settings_text(args, installation);
     let has_changed =

@@ -52,11 +52,6 @@ pub fn with_files(server: &str, tls_dir: &str) -> String {
     text("admin", &cluster, &json!({"client-certificate": cert, "client-key": key}))
 }
 
-/// A kubeconfig of [`with_files`] that names the key itself instead of its copy.
-pub fn without_key_copy(text: &str, tls_dir: &str) -> String {
-    text.replace(&format!("{tls_dir}/admin.{KUBECONFIG_KEY}"), &format!("{tls_dir}/admin.key"))
-}
-
 fn text(user: &str, cluster: &Value, credentials: &Value) -> String {
     let config = json!({
         "apiVersion": "v1",

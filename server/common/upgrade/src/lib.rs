@@ -9,8 +9,9 @@
 //!
 //! An order for a master may carry a change of its settings or keys in place of a binary.
 //!
-//! Builds of different age speak this protocol with each other: add fields with defaults, and
-//! remove none.
+//! A node of any release is upgraded in one step by this protocol, so it is frozen: add fields with
+//! defaults, and remove none. So are the commands that the installed binary runs: `upgrade
+//! --apply`, `install --timeout`, and `version --output=json` with its `featureLevel`.
 
 mod inbox;
 
@@ -69,7 +70,7 @@ pub struct Order {
     /// How long the machine waits for each restarted unit to serve, and then for the confirmation.
     pub timeout_s: u64,
     /// What `trireme config set` or `trireme keys` changes; only root interprets it. The digest is
-    /// then empty, so that releases up to 0.4.0 refuse the order.
+    /// then empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<api_json::Value>,
 }
@@ -154,7 +155,7 @@ pub struct MachineStatus {
     pub running: String,
     /// The text of [`TRUSTED_KEYS`].
     pub trusted_keys: String,
-    /// Whether it takes an order that only checks a change of settings. 0.5.0 does not.
+    /// Always true. Without it, `trireme config set` of 0.6.0 skips this master's check.
     #[serde(default)]
     pub takes_checks: bool,
 }

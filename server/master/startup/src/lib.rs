@@ -41,6 +41,7 @@ pub use self::args::Args;
 pub use self::args::declarations::{CLUSTER_SCOPE, ClusterSetting, MACHINE_SCOPE};
 pub use self::exit::Removed;
 pub use self::features::Features;
+pub use self::identity::member_list::read_members as listed_members;
 pub use self::isolated::Isolated;
 pub use self::kubeconfig_client::KubeconfigClient;
 pub use self::network::Args as NetworkArgs;

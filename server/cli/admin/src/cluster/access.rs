@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use api_client::Client;
 use api_kube::{Options, Routing};
-use api_kubeconfig::{Content, Kubeconfig};
+use api_kubeconfig::Kubeconfig;
 use api_schema::parse::yaml;
 use trireme_local::Layout;
 use trireme_pki::kubeconfig::INSTALLED;
@@ -106,9 +106,10 @@ impl ClusterAccess {
     fn with_kubeconfig(&self, list: &Path) -> Result<Options> {
         let current = KubeContext::read(list, self.common.context.as_deref())?;
         let unusable = || format!("cannot use the kubeconfig {}", list.display());
-        let ca_pem = current.certificate_authority().and_then(pem).with_context(unusable)?;
-        let cert_pem = pem(&current.user.client_certificate).with_context(unusable)?;
-        let key_pem = pem(&current.user.client_key).with_context(unusable)?;
+        let ca_pem =
+            current.certificate_authority().and_then(|ca| Ok(ca.pem()?)).with_context(unusable)?;
+        let cert_pem = current.user.client_certificate.pem().with_context(unusable)?;
+        let key_pem = current.user.client_key.pem().with_context(unusable)?;
         let direct = Options::new(self.common.endpoints(&current)?, ca_pem, cert_pem, key_pem);
         Ok(Options { routing: self.common.routing(&current), ..direct })
     }
@@ -120,7 +121,7 @@ impl ClusterAccess {
         if masters.is_empty() {
             ensure!(
                 dir.join("cluster.json").exists(),
-                "no cluster in {}: select one with --kubeconfig or --dir, or with --server (--master), --ca and --identity",
+                "no cluster in {}: select one with --kubeconfig or --dir, or with --server, --ca and --identity",
                 dir.display()
             );
             let layout = Layout::open(&dir)?;
@@ -152,12 +153,7 @@ pub fn client_certificate(path: &Path) -> Result<String> {
     let read = || {
         let config =
             Kubeconfig::new(path, yaml(text.as_bytes()).map_err(anyhow::Error::msg)?.value);
-        pem(&KubeContext::find(&config, None)?.user.client_certificate)
+        anyhow::Ok(KubeContext::find(&config, None)?.user.client_certificate.pem()?)
     };
     read().context("it is neither a PEM certificate nor a kubeconfig with one")
-}
-
-/// Falls back to the working directory, where releases up to 0.2.0 look for a relative path.
-fn pem(content: &Content) -> Result<String> {
-    content.pem().or_else(|error| content.in_working_directory().pem().map_err(|_| error.into()))
 }

@@ -16,10 +16,9 @@ pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
     let client = Client::new(access)?;
 
     let report: ClusterReport = api_json::from_value(client.get(cluster::PATH).await?)?;
-    // A master that sent no report, or runs an earlier build, may have the key.
-    let may_have_ca_key = |member: &MemberReport| {
-        member.report.as_ref().is_none_or(|report| report.has_ca_key != Some(false))
-    };
+    // A master that sent no report may have the key.
+    let may_have_ca_key =
+        |member: &MemberReport| member.report.as_ref().is_none_or(|report| report.has_ca_key);
     ensure!(
         report.members.iter().any(may_have_ca_key),
         "no master can sign a node's certificate: copy ca.key into the --tls-dir of each and restart them, \

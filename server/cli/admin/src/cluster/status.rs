@@ -55,7 +55,7 @@ async fn report_or_empty(access: &Options) -> ClusterReport {
     let Ok(Ok(report)) = timeout(REPORT_WAIT, fetch_report(access)).await else {
         return ClusterReport::default();
     };
-    api_json::from_value::<ClusterReport>(report).unwrap_or_default().summarized()
+    api_json::from_value(report).unwrap_or_default()
 }
 
 fn has_quorum(status: &v1::ClusterStatusResponse) -> bool {

@@ -49,13 +49,16 @@ pub(super) fn check(
         Some((writer, written)) => {
             findings.pass(
                 "backups",
-                format!("{} in {place}, written by {writer}; {}", written.kept, written.restorable()),
+                format!(
+                    "{} in {place}, written by {writer}; {}",
+                    written.kept,
+                    written.restorable()
+                ),
             );
         }
-        None => findings.skip(
-            "backups",
-            format!("no master is known to write to {place} on {name}; up to 0.4.0 only the leader writes"),
-        ),
+        None => {
+            findings.skip("backups", format!("no master is known to write to {place} on {name}"))
+        }
     }
 }
 

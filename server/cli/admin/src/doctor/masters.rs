@@ -63,6 +63,19 @@ pub fn check(cluster: &ClusterReport, now_s: i64, findings: &mut Findings) {
     }
     findings.pass("certificates", "none expires soon");
     check_settings(cluster, findings);
+    check_levels(&reports, findings);
+}
+
+/// A `level` that was set for a downgrade is easily forgotten, and holds back the whole cluster.
+fn check_levels(reports: &[&MasterReport], findings: &mut Findings) {
+    for report in reports.iter().filter(|report| report.has_lowered_level()) {
+        let MasterReport { name, level, .. } = report;
+        findings.problem(
+            "level",
+            format!("the setting `level` of {name} holds the cluster at feature level {level}"),
+            "unless a downgrade is next, remove it; on an installed master: trireme install --unset level",
+        );
+    }
 }
 
 fn check_store(reports: &[&MasterReport], leader: &MasterReport, findings: &mut Findings) {
@@ -258,7 +271,8 @@ mod tests {
     #[test]
     fn each_fault_in_a_report_is_one_problem() {
         let healthy = json!({"members": [{"name": "m1", "voter": true, "report": {
-            "name": "m1", "ready": true, "leads": true, "uptimeS": 900,
+            "name": "m1", "ready": true, "leads": true, "hearsQuorum": true, "uptimeS": 900,
+            "level": 13, "highestLevel": 13,
             "certificates": [{"name": "peer", "notBefore": 0, "notAfter": 2000}],
             "backups": {"place": "/b", "everyS": 100, "lastS": 950},
         }}]});
@@ -267,6 +281,7 @@ mod tests {
             ("leads", json!(false), Some("the leader is heard, but accepts no connection")),
             ("hearsQuorum", json!(false), Some("no master leads")),
             ("ready", json!(false), Some("m1 does not serve")),
+            ("level", json!(12), Some("`level` of m1 holds the cluster at feature level 12")),
             ("isStoreFull", json!(true), Some("the memory budget of m1")),
             ("writeRefusal", json!("disks are full"), Some("it refuses writes: disks are full")),
             (

@@ -133,11 +133,10 @@ fn print_warnings(args: &Args, contents: &Contents, converted: &storage::Convert
     }
     if !args.tls_dir.join(TOKEN_KEY).exists() {
         say!(
-            "warning: kube-apiserver accepts only the tokens of masters with --kubernetes-key-ids=true"
+            "warning: kube-apiserver refuses tokens that were issued below feature level 13 without \
+             --kubernetes-key-ids"
         );
-        say!(
-            "         set it on all masters an hour before the last export, so that nodes renew those of pods"
-        );
+        say!("         if the cluster has ever run at such a level, reissue those in Secrets");
     }
 }
 

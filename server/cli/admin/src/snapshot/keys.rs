@@ -18,7 +18,7 @@ use trireme_pki::keyring::Keyring;
 use super::lost_objects::LostObjects;
 use super::{authority, passphrase, recovery_key};
 
-/// The Secret from which joining masters take the backup location and its keys.
+/// The Secret in which releases up to 0.6.0 store the backup location, and up to 0.5.0 its keys.
 const BACKUP_LOCATION: &str = "/registry/core/secrets/kube-system/trireme-backups";
 /// The ConfigMap in which `trireme install` keeps the address ranges and names of a cluster.
 const SHARED_SETTINGS: &str = "/registry/core/configmaps/kube-system/trireme-installation";

@@ -97,7 +97,7 @@ fn refreshes(
 /// hold up the report.
 async fn fetch(client: &Client) -> Result<(ClusterReport, Option<NodeCounts>)> {
     let report = client.get(cluster::PATH).await.context("getting the cluster's status")?;
-    let report = api_json::from_value::<ClusterReport>(report)?.summarized();
+    let report = api_json::from_value::<ClusterReport>(report)?;
     let nodes = match report.leader() {
         Some(_) => client.get("/api/v1/nodes").await.ok(),
         None => None,

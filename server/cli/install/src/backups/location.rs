@@ -5,29 +5,17 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, ensure};
-use api_json::json;
-use api_kube::Client;
-use api_types::View;
-use api_types::core::Secret;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use serde::{Deserialize, Serialize};
-use trireme_operations::monitoring::cluster::{self, ClusterReport};
+use anyhow::{Result, ensure};
 use trireme_operations::settings::SettingsBundle;
 use trireme_process::say;
 
 use crate::args::Args;
-use crate::layout::{Installation, Settings};
+use crate::layout::Settings;
 use crate::steps::Steps;
 use crate::units;
 
 /// The unit's variables for S3. Only root may read it.
 pub const S3_ENVIRONMENT: &str = "/etc/trireme/s3.env";
-const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
-/// The Secret from which a joining master takes the location, if it or the cluster runs 0.4.0 or
-/// earlier.
-const SECRET: &str = "trireme-backups";
 /// The variables that are passed on, each with the setting that replaces it.
 const VARIABLES: [(&str, &str); 7] = [
     ("AWS_ACCESS_KEY_ID", ""),
@@ -43,16 +31,8 @@ const ROLE: (&str, &str) = ("AWS_EC2_METADATA_SERVICE_ENDPOINT", "s3-metadata-en
 
 type Variables = BTreeMap<String, String>;
 
-/// The content of [`SECRET`].
-#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-struct SharedLocation {
-    settings: Settings,
-    variables: Variables,
-}
-
 pub fn is_backup_setting(key: &str) -> bool {
-    let is_word = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    is_word && (key.starts_with("backup-") || key.starts_with("s3-"))
+    key.starts_with("backup-") || key.starts_with("s3-")
 }
 
 /// The value of a `--server-setting`.
@@ -172,75 +152,6 @@ fn write_variables(steps: &Steps, variables: &Variables) -> Result<()> {
         units::write(steps, units::MASTER, &path, drop_in.as_bytes(), 0o644)?;
     }
     Ok(())
-}
-
-async fn published(client: &Client) -> Result<Option<SharedLocation>> {
-    let found = match client.get(&format!("{SECRETS}/{SECRET}")).await {
-        Err(error) if error.code() == 404 => return Ok(None),
-        found => found.with_context(|| format!("reading the Secret {SECRET}"))?,
-    };
-    let text = STANDARD
-        .decode(Secret::of(&found).data().get("location").unwrap_or_default())
-        .unwrap_or_default();
-    Ok(Some(api_json::from_slice(&text).unwrap_or_default()))
-}
-
-/// Keeps [`SECRET`] current if `changes_backups`, and takes the bucket's keys out of it. Earlier
-/// releases put them there, and they stay only while a master of 0.4.0 or earlier may pass them on.
-///
-/// A failure is only a warning, because no object may stop an upgrade.
-pub async fn publish(client: &Client, installation: &Installation, changes_backups: bool) {
-    if let Err(error) = try_publish(client, installation, changes_backups).await {
-        say!("warning: the Secret {SECRET} is not up to date: {error:#}");
-    }
-}
-
-async fn try_publish(
-    client: &Client,
-    installation: &Installation,
-    changes_backups: bool,
-) -> Result<()> {
-    let present = published(client).await?;
-    let mut location = present.clone().unwrap_or_default();
-    if changes_backups {
-        location.settings = installation.server_settings.clone();
-        location.settings.retain(|key, _| is_backup_setting(key));
-    }
-    if !location.variables.is_empty() && !may_have_earlier_master(client).await? {
-        location.variables.clear();
-    }
-
-    let data = json!({"location": STANDARD.encode(api_json::to_vec(&location)?)});
-    let secret = json!({"metadata": {"name": SECRET}, "data": data});
-    match present {
-        Some(present) if present != location => {
-            client.update(&format!("{SECRETS}/{SECRET}"), &secret).await?;
-        }
-        None if changes_backups => _ = client.create(SECRETS, &secret).await?,
-        _ => {}
-    }
-    Ok(())
-}
-
-/// Whether a master runs 0.4.0 or earlier, or does not say.
-async fn may_have_earlier_master(client: &Client) -> Result<bool> {
-    let ClusterReport { members, .. } = api_json::from_value(client.get(cluster::PATH).await?)?;
-    Ok(members
-        .iter()
-        .any(|member| member.report.as_ref().is_none_or(|report| report.settings.is_none())))
-}
-
-/// The content of [`SECRET`], unless it names a file that this machine lacks.
-pub async fn read_published(client: &Client) -> Result<SettingsBundle> {
-    let SharedLocation { mut settings, variables } = published(client).await?.unwrap_or_default();
-    settings.retain(|key, _| is_backup_setting(key));
-
-    let mut values = settings.values().flatten().chain(variables.get("AWS_CA_BUNDLE"));
-    if let Some(path) = values.find(|value| is_missing(value)) {
-        warn_of_no_access(path);
-        return Ok(SettingsBundle::default());
-    }
-    Ok(SettingsBundle { values: settings, variables, ..SettingsBundle::default() })
 }
 
 /// Leaves the cluster's location out if a joining master has one of its own, or cannot use it.

@@ -247,7 +247,7 @@ fn check_changeable(key: &str, installation: &Installation) -> Result<()> {
 
 impl Change<'_> {
     /// Goes back to the earlier settings if a unit does not serve.
-    pub fn take_back_on_error(&self, started: Result<()>) -> Result<()> {
+    pub fn take_back_on_error<T>(&self, started: Result<T>) -> Result<T> {
         match started {
             Err(error) if self.can_take_back => Err(match self.take_back() {
                 Ok(()) => anyhow!("{error:#}\nThe earlier settings are in force again."),

@@ -14,21 +14,18 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use api_json::Value;
 use raft_node::FEATURE_LEVEL;
 use rustix::fs::OFlags;
-use trireme_pki::kubeconfig;
 use trireme_upgrade::{
     BINARY_BYTES_MAX, CHUNK_BYTES, CONFIRMATION, MachineState, ORDER, Order, Phase, STATE,
     SignedOrder, TRUSTED_KEYS, digest,
 };
 
 use super::change::{self, MasterChange};
+use super::levels;
 use crate::backups::location;
 use crate::cluster_settings::mark_outdated_if_edited;
-use crate::layout::{BINARY, Installation, LIB, TLS};
+use crate::layout::{BINARY, Installation, LIB};
 use crate::steps::{Steps, output, wait_until};
 use crate::{kms, master, settings_change, units};
-
-/// How long a binary may take to print its version, on a slow disk.
-const VERSION_LIMIT_S: &str = "60";
 
 pub fn new_challenge() -> String {
     format!("{:032x}", rand::random::<u128>())
@@ -165,32 +162,13 @@ fn stage(steps: &Steps, order: &Order) -> Result<()> {
 
 /// Replaces the binary, if the candidate runs here and supports the cluster's feature level.
 fn install_candidate(steps: &Steps, order: &Order, candidate: &str) -> Result<()> {
-    let said = output(&["timeout", VERSION_LIMIT_S, candidate, "version", "--output=json"])
-        .unwrap_or_else(|error| error.to_string());
-    let version = api_json::from_slice::<Value>(said.as_bytes()).unwrap_or_default();
-    let level = version["featureLevel"].as_u64().with_context(|| {
-        format!("the binary is no build of Trireme that runs here and has `upgrade`: {said}")
+    let level = levels::of_program(candidate).map_err(|said| {
+        anyhow!("the binary is no build of Trireme that runs here and has `upgrade`: {said}")
     })?;
-    ensure!(
-        level >= u64::from(order.level),
-        "the cluster works at feature level {}, and this build at most at {level}: restart a master with --level={level} first",
-        order.level
-    );
-
-    if !renews_key_copy(version["version"].as_str().unwrap_or_default())
-        && let Ok(text) = fs::read_to_string(kubeconfig::INSTALLED)
-    {
-        let text = kubeconfig::without_key_copy(&text, TLS);
-        steps.write(Path::new(kubeconfig::INSTALLED), text.as_bytes(), 0o600)?;
-    }
+    levels::check_binary(level, order.level)?;
 
     steps.write(Path::new(&in_lib("previous")), &fs::read(BINARY)?, 0o755)?;
     Ok(fs::rename(candidate, BINARY)?)
-}
-
-/// Releases up to 0.5 renew only `admin.key`, so a kubeconfig that names its copy would break.
-fn renews_key_copy(version: &str) -> bool {
-    !["0.2.", "0.3.", "0.4.", "0.5."].iter().any(|earlier| version.starts_with(earlier))
 }
 
 /// The installed binary writes its own units, restarts those that run another one, and waits until
@@ -259,9 +237,7 @@ async fn go_back(steps: &Steps, installation: &Installation, order: &Order) -> S
 
 /// The highest level that a known master reports: this machine's own may be the one that fails.
 async fn cluster_level(installation: &Installation) -> Option<u32> {
-    let known = trireme_agent::known_masters::read(&installation.node_tls_dir());
-    let masters =
-        [installation.api().to_string()].into_iter().chain(installation.join.clone()).chain(known);
+    let masters = master::known_addresses(installation).into_iter();
     futures::future::join_all(masters.map(reported_level)).await.into_iter().flatten().max()
 }
 

@@ -131,7 +131,7 @@ async fn losses(planned: &[CheckedMaster], change: &SettingsBundle) -> Result<Ve
     let mut losses = Vec::new();
     for CheckedMaster { member, .. } in planned {
         let running = cluster_settings::fetch(&member.api_address).await;
-        let running = running.with_context(|| member.name.clone())?.unwrap_or_default();
+        let running = running.with_context(|| member.name.clone())?;
         let mut next = running.clone();
         next.values.extend(change.values.clone());
         next.files.extend(change.files.clone());
@@ -168,12 +168,8 @@ async fn finish(masters: &Masters, change: &MasterChange, bundle: &SettingsBundl
         checked.with_context(|| format!("run this command again for {}", member.name))?;
     }
 
-    let changes_backups = bundle.values.keys().any(|key| location::is_backup_setting(key));
-    if let Some(installation) = Installation::read()? {
-        location::publish(&masters.rollout.client, &installation, changes_backups).await;
-    }
     say!("Every master runs with the new settings.");
-    if changes_backups {
+    if bundle.values.keys().any(|key| location::is_backup_setting(key)) {
         for member in &members {
             say!("\nOn {}:", member.name);
             confirmation::print(&member.api_address).await;

@@ -75,8 +75,8 @@ async fn await_pod_tokens(masters: &Masters, confirmation: Confirmation) -> Resu
     }
     confirmation.require(&format!(
         "These nodes have not shown that their pods have new tokens: {}. Those pods will get 401 \
-         until their node renews the tokens. A kubelet, or an agent of 0.5.0 or earlier, takes up \
-         to 48 minutes for that, or a restart. A pod whose ServiceAccount is gone gets no new token.",
+         until their node renews the tokens. A kubelet takes up to 48 minutes for that, or a \
+         restart. A pod whose ServiceAccount is gone gets no new token.",
         late.join(", ")
     ))
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use trireme_operations::monitoring::cluster::MemberReport;
 use trireme_operations::settings::SettingsBundle;
-use trireme_process::say;
 
 use super::change::MasterChange;
 use super::rollout::{Rollout, has_open_order};
@@ -34,8 +33,6 @@ pub(super) struct Masters {
 pub(super) struct CheckedMaster {
     pub(super) member: MemberReport,
     pub(super) has_open_order: bool,
-    /// Whether it can check a change without making it. 0.5.0 cannot.
-    pub(super) takes_checks: bool,
 }
 
 impl Masters {
@@ -53,11 +50,7 @@ impl Masters {
         for member in self.rollout.members_in_order().await? {
             let status =
                 self.rollout.check_master(&member).await.with_context(|| member.name.clone())?;
-            masters.push(CheckedMaster {
-                member,
-                has_open_order: has_open_order(&status),
-                takes_checks: status.takes_checks,
-            });
+            masters.push(CheckedMaster { member, has_open_order: has_open_order(&status) });
         }
         Ok(masters)
     }
@@ -70,21 +63,15 @@ impl Masters {
         is_dry_run: bool,
     ) -> Result<Vec<CheckedMaster>> {
         let mut planned = self.check().await?;
-        // No other master may be down while one with an open order goes back. One that cannot check
-        // is the likeliest to fail. This machine is last, because a file that was edited in place
-        // has no earlier content to go back to.
-        planned.sort_by_key(|master| {
-            (!master.has_open_order, master.member.name == self.own_name, master.takes_checks)
-        });
+        // No other master may be down while one with an open order goes back. This machine is last,
+        // because a file that was edited in place has no earlier content to go back to.
+        planned.sort_by_key(|master| (!master.has_open_order, master.member.name == self.own_name));
 
         let check = MasterChange::Check(bundle.clone());
-        for CheckedMaster { member, has_open_order, takes_checks } in &planned {
-            let name = &member.name;
-            if !takes_checks {
-                say!("warning: {name} runs 0.5.0, and cannot check its files before it restarts");
-            } else if !(is_dry_run && *has_open_order) {
-                // The next order ends an open one, which a dry run must not.
-                self.rollout.change(member, &check).await.with_context(|| name.clone())?;
+        for CheckedMaster { member, has_open_order } in &planned {
+            // The next order ends an open one, which a dry run must not.
+            if !(is_dry_run && *has_open_order) {
+                self.rollout.change(member, &check).await.with_context(|| member.name.clone())?;
             }
         }
         Ok(planned)

@@ -9,11 +9,11 @@ mod change;
 mod comparison;
 pub mod config_set;
 pub mod key_rotation;
+pub(crate) mod levels;
 mod masters;
 mod pod_tokens;
 mod rollout;
 mod setup;
-mod store_size;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use api_json::Value;
 use api_kube::Client;
 use api_types::View;
 use api_types::core::{NodeList, PodList};
@@ -24,11 +23,7 @@ const PARALLEL_REQUESTS: usize = 32;
 /// Waits until the tokens of all running pods are signed by the active key. Returns the nodes that
 /// have not shown that in time.
 pub(super) async fn late_nodes(client: &Client) -> Result<BTreeSet<String>> {
-    let key = match client.get("/trireme/signing-key").await {
-        // A master of 0.5.0 does not tell, so no node renews tokens: all that have any are late.
-        Err(api_kube::Error::Refused { code: 404, .. }) => Value::Null,
-        answer => answer.context("asking for the signing key")?,
-    };
+    let key = client.get("/trireme/signing-key").await.context("asking for the signing key")?;
     let active = key.as_str().unwrap_or_default();
     let nodes = NodeList::from_json(client.get("/api/v1/nodes").await?);
     let mut late: BTreeSet<String> =
@@ -70,7 +65,7 @@ async fn has_renewed(client: &Client, node: &str, active: &str) -> bool {
         return ids.iter().all(|id| id == active);
     }
 
-    // The node is down, or runs a kubelet or an earlier release. That matters only if it has pods.
+    // The node is down, or runs a kubelet. That matters only if it has pods.
     let running = "status.phase!=Succeeded,status.phase!=Failed";
     let path = format!("/api/v1/pods?limit=1&fieldSelector=spec.nodeName={node},{running}");
     client.get(&path).await.is_ok_and(|pods| PodList::of(&pods).items().is_empty())

@@ -2,6 +2,8 @@
 //! after the other its order.
 
 use std::fs;
+use std::io::Write;
+use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -10,6 +12,7 @@ use api_json::Value;
 use api_kube::Client;
 use api_types::View;
 use api_types::core::Node;
+use rustix::fs::{MemfdFlags, memfd_create};
 use trireme_master::ClusterSetting;
 use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_pki::upgrade_key::{UpgradeKey, is_signed};
@@ -20,7 +23,7 @@ use trireme_upgrade::{
 };
 
 use super::change::MasterChange;
-use super::{Args, store_size};
+use super::{Args, levels};
 use crate::layout::{BINARY, Installation, LIB};
 use crate::steps::{Steps, repeat, wait_until};
 use crate::{cluster_settings, master};
@@ -54,6 +57,17 @@ impl Binary {
                 _ => bail!("it is not a binary for Linux on x86-64 or ARM64"),
             };
         Ok(Self { digest: digest(&content[..])?, content, architecture })
+    }
+
+    /// Its feature level, if it runs on this machine. Each machine asks it again before it installs
+    /// it. It runs from memory, because its file need not be executable.
+    fn level(&self) -> Option<u32> {
+        if self.architecture != std::env::consts::ARCH {
+            return None;
+        }
+        let mut file = fs::File::from(memfd_create("trireme", MemfdFlags::CLOEXEC).ok()?);
+        file.write_all(&self.content).ok()?;
+        levels::of_program(&format!("/proc/{}/fd/{}", std::process::id(), file.as_raw_fd())).ok()
     }
 }
 
@@ -116,8 +130,8 @@ pub async fn run(args: &Args, installation: &Installation) -> Result<()> {
         binaries.iter().filter(|other| other.architecture == binary.architecture).count() > 1
     };
     ensure!(!binaries.iter().any(is_twice), "two of the files are for the same architecture");
-    let rollout =
-        Rollout { binaries, ..Rollout::connect(installation, &args.key, args.timeout).await? };
+    let connected = Rollout::connect(installation, &args.key, args.timeout).await;
+    let rollout = Rollout { binaries, ..connected.context("nothing was changed")? };
 
     let (machines, left_out) = rollout.plan().await.context("nothing was changed")?;
     if !machines.is_empty() {
@@ -144,7 +158,6 @@ async fn upgrade_machines(
     rollout: &Rollout,
     machines: &[Machine<'_>],
 ) -> Result<()> {
-    store_size::warn_if_full(&rollout.client).await;
     let backup = master::back_up(steps, installation)?;
 
     // A run that continues an upgrade, or that rolls it back, must not replace the kept binary.
@@ -173,6 +186,12 @@ async fn upgrade_machines(
         }
     }
     Ok(())
+}
+
+/// The level that a binary needs: the highest that a member takes for the cluster's.
+fn cluster_level(members: &[MemberReport]) -> u32 {
+    let reports = members.iter().filter_map(|member| member.report.as_ref());
+    reports.map(|report| report.cluster_level).max().unwrap_or_default()
 }
 
 pub(super) fn has_open_order(status: &MachineStatus) -> bool {
@@ -205,6 +224,7 @@ impl Rollout {
             Ok(())
         };
         repeat(timeout.min(STATUS_LIMIT), find_masters).await?;
+        levels::check_running_cluster(installation).await?;
         Ok(Self { client, key, binaries: Vec::new(), timeout, _lock: lock })
     }
 
@@ -220,9 +240,6 @@ impl Rollout {
 
     /// Checks that a master takes changes from this command.
     pub(super) async fn check_master(&self, member: &MemberReport) -> Result<MachineStatus> {
-        let is_recent = member.report.as_ref().is_some_and(|report| report.settings.is_some());
-        ensure!(is_recent, "it runs 0.4.0 or earlier: run `trireme upgrade` first");
-
         let inbox = Inbox::of_master(master::verified_access(vec![member.api_address.clone()])?)?;
         let status = inbox
             .status()
@@ -274,6 +291,10 @@ impl Rollout {
     /// The machines to upgrade, in their order, and the nodes that cannot be, each with the reason.
     async fn plan(&self) -> Result<(Vec<Machine<'_>>, Vec<String>)> {
         let members = self.members_in_order().await?;
+        for level in self.binaries.iter().filter_map(Binary::level) {
+            levels::check_binary(level, cluster_level(&members))?;
+        }
+
         let list = self.client.get("/api/v1/nodes").await?;
         let nodes: Vec<&Node> =
             list["items"].as_array().into_iter().flatten().map(Node::of).collect();
@@ -364,8 +385,7 @@ impl Rollout {
         let mut level = 0;
         let mut challenge = String::new();
         let all_serve = async || {
-            let reports = self.members().await?.into_iter().filter_map(|member| member.report);
-            level = reports.map(|report| report.cluster_level).max().unwrap_or_default();
+            level = cluster_level(&self.members().await?);
             challenge = inbox.status().await?.state.challenge;
             Ok(())
         };
@@ -495,7 +515,6 @@ pub(super) async fn runs_with(change: &MasterChange, address: &str) -> Result<()
     let running = tokio::time::timeout(STATUS_LIMIT, cluster_settings::fetch(address))
         .await
         .context("it does not answer")??;
-    let running = running.context("it runs 0.4.0 or earlier")?;
 
     for setting in ClusterSetting::all() {
         let key = setting.key();

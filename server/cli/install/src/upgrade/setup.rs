@@ -100,10 +100,6 @@ async fn trusted_keys(steps: &Steps, installation: &Installation) -> Result<Stri
         installation.node_access()?
     };
     let client = Client::new(api_kube::Options { endpoints: installation.join.clone(), ..access })?;
-    match client.get(KEYS_PATH).await {
-        Ok(keys) => Ok(api_json::from_value(keys)?),
-        // A master of an earlier build.
-        Err(error) if matches!(error.code(), 403 | 404) => Ok(String::new()),
-        Err(error) => Err(error).context("reading the keys that authorize upgrades"),
-    }
+    let keys = client.get(KEYS_PATH).await.context("reading the keys that authorize upgrades")?;
+    Ok(api_json::from_value(keys)?)
 }

@@ -36,9 +36,7 @@ impl fmt::Display for SettingDifference {
 pub fn comparable(cluster: &ClusterReport) -> BTreeMap<&str, &Digests> {
     let mut by_keyring: BTreeMap<&str, BTreeMap<&str, &Digests>> = BTreeMap::new();
     for report in cluster.members.iter().filter_map(|member| member.report.as_ref()) {
-        if let Some(digests) = &report.settings {
-            by_keyring.entry(&report.keyring).or_default().insert(&report.name, digests);
-        }
+        by_keyring.entry(&report.keyring).or_default().insert(&report.name, &report.settings);
     }
     by_keyring.into_values().max_by_key(BTreeMap::len).unwrap_or_default()
 }
@@ -98,7 +96,7 @@ pub fn start(
 /// Writes the differences to the metric and the log.
 fn publish(master: &MasterStatus, differences: &[SettingDifference]) {
     master.differing_settings.clear();
-    // Without a series, agreement would look like a release that does not compare.
+    // Without a series, agreement would look like a master that is not scraped.
     master.differing_settings.get_or_create(&[("setting", String::new())]).set(0);
     for difference in differences {
         tracing::warn!("the setting {difference}");
@@ -113,12 +111,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn silent_earlier_and_rotating_masters_are_no_difference() {
+    fn silent_and_rotating_masters_are_no_difference() {
         let cluster = json!({"members": [
             {"report": {"name": "m1", "settings": {"same": "a", "pool": "b"}}},
             {"report": {"name": "m2", "settings": {"same": "a"}}},
             {"report": {"name": "rotating", "keyring": "next", "settings": {"same": "c"}}},
-            {"report": {"name": "earlier"}},
             {"name": "silent"},
         ]});
         let found = differences(&api_json::from_value(cluster).unwrap());

@@ -148,11 +148,11 @@ impl MasterStatus {
             role: progress.role.name().to_owned(),
             leads: status.leads,
             ready: status.ready,
-            hears_quorum: Some(self.node.hears_quorum()),
+            hears_quorum: self.node.hears_quorum(),
             leader: status.leader,
             term: status.term,
             last_index: progress.last_index,
-            last_term: Some(self.node.log_end().leader.term),
+            last_term: self.node.log_end().leader.term,
             committed_index: progress.committed_index,
             applied_index: status.applied_index,
             snapshot_index: progress.snapshot_index,
@@ -174,14 +174,14 @@ impl MasterStatus {
             manager: self.manager.report(),
             certificates: self.certificates.all(),
             keyring: self.keyring.fingerprint(),
-            settings: Some(self.settings.lock().clone()),
+            settings: self.settings.lock().clone(),
             encryption: self.keyring.settings(),
             kms_error: self
                 .keyring
                 .kms_health()
                 .and_then(Result::err)
                 .map(|error| error.to_string()),
-            has_ca_key: Some(self.has_ca_key),
+            has_ca_key: self.has_ca_key,
             backups: self.backups.report(),
             other_clusters: self.other_clusters.recent(Instant::now()),
             process: process::usage(),
@@ -189,6 +189,7 @@ impl MasterStatus {
             uptime_s: self.begun.elapsed().as_secs(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             level: self.node.levels().own(),
+            highest_level: raft_node::FEATURE_LEVEL,
             cluster_level: self.node.levels().cluster(),
         }
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use api_kube::Client;
+use raft_state::OLDEST_LEVEL;
 use serde::{Deserialize, Serialize};
 use trireme_metrics::process;
 use trireme_pki::CertifiedKey;
@@ -15,6 +16,8 @@ use super::history::Sample;
 use super::other_clusters::OtherCluster;
 
 pub const PATH: &str = "/trireme/standing";
+/// The release whose highest level is [`OLDEST_LEVEL`], without its patch number.
+pub const PREVIOUS_RELEASE: &str = "0.6";
 
 /// What a master knows of itself and its cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -29,16 +32,15 @@ pub struct MasterReport {
     pub leads: bool,
     /// Whether it serves.
     pub ready: bool,
-    /// Whether it has heard of a quorum within two election timeouts. Releases up to 0.4.0 do not
-    /// say.
-    pub hears_quorum: Option<bool>,
+    /// Whether it has heard of a quorum within two election timeouts.
+    pub hears_quorum: bool,
     /// The leader's id, as far as it knows.
     pub leader: Option<u64>,
     pub term: u64,
     /// Last entry of its log.
     pub last_index: u64,
-    /// The term of that entry. Releases up to 0.4.0 do not say.
-    pub last_term: Option<u64>,
+    /// The term of that entry.
+    pub last_term: u64,
     /// Last entry that it knows to be committed.
     pub committed_index: u64,
     /// Highest log index applied.
@@ -65,7 +67,7 @@ pub struct MasterReport {
     pub history_bytes: u64,
     /// The size at which the history drops changes; 0 when none is kept.
     pub history_budget_bytes: u64,
-    /// Whether the store's size includes derived data. It does not up to 0.3.0.
+    /// Always true. Without it, `trireme upgrade` of 0.6.0 counts the derived data again.
     pub counts_derived_data: bool,
     /// Whether the store has reached its memory budget.
     pub is_store_full: bool,
@@ -81,14 +83,14 @@ pub struct MasterReport {
     pub certificates: Vec<CertificateInfo>,
     /// The fingerprint of the keyring that it runs with.
     pub keyring: String,
-    /// The cluster's settings that it runs with. Releases up to 0.4.0 do not say.
-    pub settings: Option<crate::settings::Digests>,
+    /// The cluster's settings that it runs with.
+    pub settings: crate::settings::Digests,
     /// The resources of its encryption configuration, and its KMS plugin.
     pub encryption: String,
     /// Why its last check of that plugin failed.
     pub kms_error: Option<String>,
-    /// Whether it can sign certificates. Earlier builds do not say.
-    pub has_ca_key: Option<bool>,
+    /// Whether it can sign certificates.
+    pub has_ca_key: bool,
     /// Scheduled backups; `None` where there are none.
     pub backups: Option<trireme_backup::BackupReport>,
     /// Other clusters with this CA that it has recently heard of.
@@ -103,11 +105,19 @@ pub struct MasterReport {
     pub version: String,
     /// Its feature level.
     pub level: u32,
+    /// Its level without the setting `level`. [`PREVIOUS_RELEASE`] does not say.
+    pub highest_level: u32,
     /// The feature level that all members have.
     pub cluster_level: u32,
 }
 
 impl MasterReport {
+    /// Whether the setting `level` keeps this master below the level of its build.
+    pub fn has_lowered_level(&self) -> bool {
+        let is_previous_release = self.version.starts_with(&format!("{PREVIOUS_RELEASE}."));
+        self.level < self.highest_level || (is_previous_release && self.level < OLDEST_LEVEL)
+    }
+
     /// Whether this master is the writer of its backup location.
     pub fn writes_backups(&self) -> bool {
         let Some(backups) = &self.backups else { return false };

@@ -38,8 +38,7 @@ pub enum MemberState {
 }
 
 impl ClusterReport {
-    /// Adds the summary, and each member's state and lag. A master of 0.5.0 or earlier sends none,
-    /// so commands call this too.
+    /// Adds the summary, and each member's state and lag.
     #[must_use]
     pub fn summarized(mut self) -> Self {
         let reports = || self.members.iter().filter_map(|member| member.report.as_ref());
@@ -53,7 +52,7 @@ impl ClusterReport {
         self.summary = Summary { leader, term, commit_index, answering: reports().count() };
 
         let longest_of_term = reports()
-            .filter(|report| report.last_term == term)
+            .filter(|report| Some(report.last_term) == term)
             .map(|report| report.last_index)
             .max();
         for member in &mut self.members {
@@ -95,7 +94,7 @@ mod tests {
         MasterReport {
             ready: true,
             term,
-            last_term: Some(term),
+            last_term: term,
             last_index: index,
             committed_index: index - 1,
             ..MasterReport::default()
@@ -142,6 +141,5 @@ mod tests {
         let report = cluster([Some(leader(3, 197)), Some(follower(3, 642)), Some(diverged)]);
         let leader = report.leader().unwrap();
         assert_eq!((leader.last_index, leader.committed_index), (642, 641));
-        assert_eq!(report.clone().summarized(), report);
     }
 }

@@ -203,8 +203,6 @@ export async function show(main, signal, told) {
   for (;;) {
     try {
       const cluster = await get(`/trireme/cluster?historyAfterMs=${newest}`, undefined, AbortSignal.any([signal, AbortSignal.timeout(REQUEST_MS)]));
-      // During an upgrade, the page and the report may come from different releases.
-      if (!cluster.summary) throw new Error("this master runs an earlier release: reload the page");
       remember(cluster);
       const leader = cluster.members.find((member) => member.id === cluster.summary.leader)?.report;
       const asked = cluster.members.find((member) => member.id === cluster.asked);

@@ -171,8 +171,8 @@ fn members(content: &Value, founders: &[Member]) -> Vec<MemberReport> {
     if has_grown { Vec::new() } else { founders.iter().cloned().map(Into::into).collect() }
 }
 
-/// Like [`members`], for a master that does not know its cluster's id yet.
-pub(super) fn read_members(directory: &Path, name: &str) -> Vec<MemberReport> {
+/// The members in the list of the master `name`, whichever cluster it is of.
+pub fn read_members(directory: &Path, name: &str) -> Vec<MemberReport> {
     members(&read(&path(directory, name)).unwrap_or_default(), &[])
 }
 
