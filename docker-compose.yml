@@ -24,6 +24,7 @@ x-master: &master
     <<: [*log, *s3]
     TRIREME_CLUSTER_ID: ${TRIREME_CLUSTER_ID:-compose}
     TRIREME_TOKEN: # Only a removed master needs one.
+    TRIREME_LEVEL: # Only a downgrade needs one.
     TRIREME_DATA_DIR: /data/store
     TRIREME_TLS_DIR: /tls
     TRIREME_MEMBER_LIST_DIR: /backups # It must outlast the data volume.
@@ -88,10 +89,7 @@ services:
   front:
     <<: *service
     hostname: front
-    command: >-
-      front-door --listen=0.0.0.0:6440 --ca=/tls/ca.crt
-      --backend=10.231.${TRIREME_NET:-88}.11:6443 --backend=10.231.${TRIREME_NET:-88}.12:6443 --backend=10.231.${TRIREME_NET:-88}.13:6443
-    environment: {<<: *log, TRIREME_BACKEND_NAMES: "m1:6443,m2:6443,m3:6443"} # Only an image of 0.4.0 uses the addresses instead.
+    command: front-door --listen=0.0.0.0:6440 --ca=/tls/ca.crt --backend=m1:6443 --backend=m2:6443 --backend=m3:6443
     networks: [trireme]
     ports: ["127.0.0.1:${TRIREME_PORT:-6440}:6440"]
     volumes: ["front-tls:/tls:ro"]

@@ -43,7 +43,7 @@ impl Cluster {
     /// When no backup was made.
     pub async fn save(&self, file: &Path, limit: Duration) -> Result<()> {
         let admin = self.directory().join("admin");
-        let masters = (0..self.masters).map(|index| format!("--master={}", self.site.api(index)));
+        let masters = (0..self.masters).map(|index| format!("--server={}", self.site.api(index)));
         let mut arguments =
             vec!["snapshot".to_owned(), "save".to_owned(), file.display().to_string()];
         arguments.push(format!("--ca={}", admin.join("ca.crt").display()));

@@ -107,14 +107,17 @@ pub fn run() -> Result<()> {
     }
 
     let root = command();
-    let line = crate::settings::merge(&root, line)?;
-    let cli = Cli::from_arg_matches(&root.get_matches_from(line))?;
+    let merged = crate::settings::merge(&root, line)?;
+    let cli = Cli::from_arg_matches(&root.get_matches_from(merged.line))?;
 
     // The log of a rehearsal's master would hide its report.
     let is_quiet = matches!(cli.command, Command::Import(_)) && cli.log == DEFAULT_LOG;
     // etcd's own flags configure its log.
     if !matches!(cli.command, Command::Etcd(_)) || cli.log != DEFAULT_LOG || cli.log_json {
         start_logging(if is_quiet { "error" } else { &cli.log }, cli.log_json);
+    }
+    for warning in merged.warnings {
+        tracing::warn!("{warning}");
     }
     // The programs that a node starts would inherit the raised limit.
     if !matches!(cli.command, Command::Agent(_) | Command::Network(_) | Command::Local(_)) {
@@ -246,7 +249,7 @@ mod tests {
         let flags = "--name=m --data-dir=d --tls-dir=t --join=a:1 --cluster-id=c --audit-policy-file=p --audit-log-path=l";
         let line: Vec<_> =
             ["trireme", "server"].into_iter().chain(flags.split(' ')).map(Into::into).collect();
-        assert_eq!(crate::settings::merge(&command(), line.clone()).unwrap(), line);
+        assert_eq!(crate::settings::merge(&command(), line.clone()).unwrap().line, line);
     }
 
     const MILLISECOND: Option<Duration> = Some(Duration::from_millis(1));

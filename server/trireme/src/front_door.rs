@@ -17,10 +17,6 @@ pub struct Args {
     /// API address of a master. Repeatable. Other masters are discovered.
     #[arg(long = "backend", value_name = "HOST:PORT", required = true)]
     backends: Vec<Address>,
-    /// Replaces --backend, for a configuration that must also start 0.4.0, whose --backend takes no
-    /// host names.
-    #[arg(long, value_name = "HOST:PORT", env = "TRIREME_BACKEND_NAMES", value_delimiter = ',')]
-    backend_names: Vec<Address>,
     /// The cluster's CA certificate.
     #[arg(long)]
     ca: std::path::PathBuf,
@@ -34,9 +30,8 @@ pub async fn run(args: Args) -> Result<()> {
     let ca_pem = std::fs::read_to_string(&args.ca)
         .with_context(|| format!("reading {}", args.ca.display()))?;
     let stop = trireme_process::shutdown::on_signal()?;
-    let backends = if args.backend_names.is_empty() { args.backends } else { args.backend_names };
 
-    let door = FrontDoor::new(backends, trireme_pki::tls::anonymous_client(&ca_pem)?);
+    let door = FrontDoor::new(args.backends, trireme_pki::tls::anonymous_client(&ca_pem)?);
     let collector = Box::new(door.clone());
     args.metrics
         .open(&ca_pem, move |registry| registry.register_collector(collector), stop.clone())

@@ -10,6 +10,7 @@ mod front_door;
 mod help;
 mod k3s_hints;
 mod log_fields;
+mod retired_settings;
 mod settings;
 #[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
 mod static_glibc;

@@ -21,6 +21,8 @@ use trireme_agent::kubelet_config;
 use trireme_process::config_file::{FLAG, VARIABLE, whitespace_hint};
 use trireme_process::say;
 
+use crate::retired_settings;
+
 /// The commands that read a file.
 pub const COMMANDS: [&str; 4] = ["server", "agent", "front-door", "install"];
 
@@ -57,19 +59,38 @@ fn settings<'a>(root: &'a Command, command: &'a Command) -> impl Iterator<Item =
         .filter(|arg| arg.get_long().is_some_and(|long| !matches!(long, FLAG | "help" | "version")))
 }
 
+/// The result of [`merge`].
+#[derive(Debug)]
+pub struct Merged {
+    pub line: Vec<OsString>,
+    /// About retired settings. The caller logs them, because the line configures the log.
+    pub warnings: Vec<String>,
+}
+
 /// The command line with the settings of the file put into it.
 ///
 /// # Errors
 /// Every error in the file, the environment and the flags, one a line.
-pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
-    let Some((at, name)) = command_of(root, &line) else { return Ok(line) };
-    let Some(command) = root.find_subcommand(&name) else { return Ok(line) };
+pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Merged> {
+    let unchanged = |line| Ok(Merged { line, warnings: Vec::new() });
+    let Some((at, name)) = command_of(root, &line) else { return unchanged(line) };
+    let Some(command) = root.find_subcommand(&name) else { return unchanged(line) };
     if line.iter().any(|word| word == "--help" || word == "-h") {
-        return Ok(line);
+        return unchanged(line);
     }
 
-    let File { values: file, places, mut errors, whitespace, .. } = File::read(command, &line)?;
+    let File { values: mut file, places, mut errors, whitespace, .. } = File::read(command, &line)?;
     let place = |key: &str| places.get(key).map_or(key, String::as_str).to_owned();
+    let mut warnings = Vec::new();
+    for retired in retired_settings::of(&name) {
+        if file.remove(retired.key).is_some() {
+            warnings.push(retired.warning(&place(retired.key)));
+        }
+        if let Some(variable) = retired.variable.filter(|name| std::env::var_os(name).is_some()) {
+            warnings.push(retired.warning(variable));
+        }
+    }
+
     for key in file.keys() {
         if !settings(root, command).any(|arg| arg.get_long() == Some(key)) {
             let suggestion = suggestion(key, root, command);
@@ -94,7 +115,7 @@ pub fn merge(root: &Command, line: Vec<OsString>) -> Result<Vec<OsString>> {
     merged.extend_from_slice(&line[at + 1..]);
 
     if errors.is_empty() {
-        Ok(merged)
+        Ok(Merged { line: merged, warnings })
     } else {
         bail!("the configuration is not usable{whitespace}:\n  {}", errors.join("\n  "))
     }
@@ -373,7 +394,7 @@ pub async fn run(args: Args, root: Command) -> Result<()> {
         }
         ConfigCommand::Check { file } => {
             let line = vec!["trireme".into(), "server".into(), "--config".into(), file.into()];
-            let matches = root.clone().try_get_matches_from(merge(&root, line)?)?;
+            let matches = root.clone().try_get_matches_from(merge(&root, line)?.line)?;
             let server = matches.subcommand_matches("server").context("no such command")?;
             trireme_master::check(&trireme_master::Args::from_arg_matches(server)?)
         }
@@ -382,7 +403,7 @@ pub async fn run(args: Args, root: Command) -> Result<()> {
 
 /// The effective settings, as YAML. They contain no keys, because those are in files.
 fn show(root: Command, line: Vec<OsString>, name: &str) -> Result<String> {
-    let merged = merge(&root, line.clone())?;
+    let Merged { line: merged, warnings: retired } = merge(&root, line.clone())?;
     let command = root.find_subcommand(name).context("no such command")?.clone();
     let File { values: file, warnings, .. } = File::read(&command, &line)?;
 
@@ -393,7 +414,8 @@ fn show(root: Command, line: Vec<OsString>, name: &str) -> Result<String> {
     let start = merged.iter().position(|word| word == name).map_or(0, |at| at + 1);
     let matches = relaxed.try_get_matches_from(&merged[start..])?;
 
-    let mut lines: Vec<_> = warnings.iter().map(|warning| format!("# {warning}")).collect();
+    let mut lines: Vec<_> =
+        retired.iter().chain(&warnings).map(|warning| format!("# {warning}")).collect();
     for arg in settings(&root, &command) {
         let id = arg.get_id().as_str();
         let long = arg.get_long().unwrap_or_default();
@@ -495,7 +517,7 @@ mod tests {
     fn settings_of_a_file_are_parsed_like_flags() {
         let file = written("name: m1\nmember: [a, b]\nloud: true\n");
         let merged = merge(&root(), line(file.path(), &["--member=c"])).unwrap();
-        let matches = root().try_get_matches_from(merged).unwrap();
+        let matches = root().try_get_matches_from(merged.line).unwrap();
         let (_, server) = matches.subcommand().unwrap();
         assert_eq!(server.get_one::<String>("name").map(String::as_str), Some("m1"));
         assert_eq!(server.get_many::<String>("member").unwrap().collect::<Vec<_>>(), ["c"]);
@@ -530,6 +552,22 @@ mod tests {
             let shown = show(file.path(), flags);
             assert!(shown.contains(expected), "{expected:?} is not in\n{shown}");
         }
+    }
+
+    #[test]
+    fn a_retired_setting_in_a_file_is_ignored_with_a_warning() {
+        let file = written("ca: ca.crt\nbackend-names: [m1:6443]\n");
+        let door =
+            <crate::front_door::Args as clap::Args>::augment_args(Command::new("front-door"));
+        let mut line = line(file.path(), &[]);
+        let elsewhere = merge(&root(), line.clone()).unwrap_err().to_string();
+        assert!(elsewhere.contains("backend-names: there is no such setting"), "{elsewhere}");
+
+        line[1] = "front-door".into();
+        let merged = merge(&root().subcommand(door), line).unwrap();
+        assert_eq!(merged.line[2..4], ["--ca=ca.crt", "--config"]);
+        let warning = "line 2: backend-names: this setting is retired, and ignored: give the names to --backend";
+        assert_eq!(merged.warnings, [format!("{}: {warning}", file.path().display())]);
     }
 
     #[test]

@@ -149,8 +149,8 @@ pub fn fresh(key: &Key, old: &Value) -> Value {
         CLAIMS => remove_annotation(meta_mut(&mut object), "pv.kubernetes.io/bind-completed"),
         VOLUMES => {
             reserve_by_name(&mut object);
-            // A node takes a volume of 0.3.0 with a new creation time for a new one, and would give
-            // it an empty directory.
+            // Volumes that 0.3.0 and earlier stored lack this annotation. With a new creation time, a
+            // node would take one for new, and give it an empty directory.
             let volume = PersistentVolume::of(old);
             if local_path::is_provisioned(volume) && local_path::was_mounted(volume).is_none() {
                 meta_mut(&mut object).annotations_mut().insert(local_path::MOUNTED, "true");

@@ -359,27 +359,20 @@ fn a_claim_gets_its_volume_or_stays_pending() {
 
 #[test]
 fn an_erased_volume_returns_with_a_warning() {
-    let erased = |release: &str| {
-        let mut world = storage("trireme.io/local-path", "Delete", "shop");
-        world.initial[2].1["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] =
-            "n".into();
-        let node = json!({
-            "metadata": {"annotations": {"trireme.io/local-volumes": "/v"}},
-            "status": {"nodeInfo": {"kubeletVersion": format!("v1.37.0-trireme-{release}")}},
-        });
-        world.objects.push((key("nodes/n"), node));
-        world.terminate("jane", CLAIM).remove(SYSTEM, &[CLAIM, VOLUME]);
-        world
-    };
+    let mut world = storage("trireme.io/local-path", "Delete", "shop");
+    world.initial[2].1["metadata"]["annotations"]["volume.kubernetes.io/selected-node"] =
+        "n".into();
+    let node = json!({"metadata": {"annotations": {"trireme.io/local-volumes": "/v"}}});
+    world.objects.push((key("nodes/n"), node));
+    world.terminate("jane", CLAIM).remove(SYSTEM, &[CLAIM, VOLUME]);
+
     let warning = format!("Note {VOLUME}: n no longer has its data, unless you have put it back");
-    let mut world = erased("0.4.0");
     world.expect(&[&format!("Bind {CLAIM}"), &warning]);
     let volume = kinds::fresh(&key(VOLUME), &world.initial[2].1);
     assert_eq!(meta(&volume).annotations().get("trireme.io/mounted"), Some("true"));
 
     let refusal = format!("Fail {CLAIM}: its volume v is lost: n no longer has its data");
     world.set(SYSTEM, CLAIM, json!({"volumeName": "newer"})).expect(&[&refusal]);
-    erased("0.3.0").expect(&[&format!("Restore {CLAIM}"), &refusal]);
 }
 
 #[test]

@@ -25,8 +25,6 @@ const RETAINED: &str = "trireme.io/retained-by-undo";
 const PROTECTION: &str = "kubernetes.io/pvc-protection";
 /// Why the volume of another provisioner is lost.
 const DESTROYED: &str = "its provisioner deletes the data with the claim";
-/// Parts of the `kubeletVersion` of agents that replace an absent directory with an empty one.
-const AGENTS_THAT_NEVER_WAIT: [&str; 3] = ["-trireme-0.1.", "-trireme-0.2.", "-trireme-0.3."];
 
 /// What a claim needs next.
 pub enum Next {
@@ -172,9 +170,6 @@ pub async fn data_loss(api: &dyn Api, volume: &Value) -> Result<Option<DataLoss>
         || has(&format!("released.trireme.io/{}", meta(volume).name()));
     if is_kept {
         return Ok(None);
-    }
-    if AGENTS_THAT_NEVER_WAIT.iter().any(|release| info.kubelet_version().contains(release)) {
-        return Ok(Some(DataLoss::Final(format!("{node} no longer has its data"))));
     }
     Ok(Some(DataLoss::Erased(node.to_owned())))
 }

@@ -32,7 +32,7 @@ pub struct KubeconfigArgs {
     #[arg(long, global = true, value_name = "NAME", help_heading = HEADING)]
     pub context: Option<String>,
     /// API server to use instead of the kubeconfig's, as host:port or a URL. Repeatable.
-    #[arg(long = "server", visible_aliases = ["api", "master"], global = true, help_heading = HEADING)]
+    #[arg(long = "server", visible_alias = "api", global = true, help_heading = HEADING)]
     #[arg(value_name = "ADDRESS", value_parser = server_flag)]
     pub servers: Vec<String>,
 }

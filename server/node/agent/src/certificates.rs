@@ -132,7 +132,6 @@ impl NodeCertificates {
             );
             this.join(token, &stem, new_ca).await?;
         }
-        link_short_names(&stem);
         Ok(this)
     }
 
@@ -286,19 +285,6 @@ impl NodeCertificates {
                 Ok(()) = signer.changed() => {}
             }
         }
-    }
-}
-
-/// Earlier releases look for the files of `a.b` under the name `a`. With these links they find them
-/// after a downgrade.
-fn link_short_names(stem: &Path) {
-    let links = ["crt", "key"].map(|extension| stem.with_extension(extension));
-    if links.iter().any(|link| link.exists()) {
-        return;
-    }
-    for (file, link) in reload::key_files(stem).iter().zip(links) {
-        // The directory may be read-only.
-        let _ = std::os::unix::fs::symlink(file.file_name().unwrap_or_default(), link);
     }
 }
 

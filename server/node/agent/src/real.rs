@@ -23,7 +23,7 @@ pub struct Flags {
     #[arg(long)]
     node_ip: Option<IpAddr>,
     /// Remove a stopped agent's containers, mounts, cgroups, links and rules, and exit.
-    #[arg(long = "cleanup", alias = "clean-up")]
+    #[arg(long = "cleanup")]
     pub clean_up: bool,
     #[command(flatten)]
     pub certificates: certificates::Flags,

@@ -133,7 +133,7 @@ async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {
             vec!["cluster", "recover", "--data-dir", &dir, "--tls-dir", "/nowhere"],
             "--tls-dir must name the directory",
         ),
-        (vec!["snapshot", "save", "/nowhere/b", "--dir", "/nowhere"], "--master"),
+        (vec!["snapshot", "save", "/nowhere/b", "--dir", "/nowhere"], "--server"),
         (vec!["snapshot", "inspect", "/nowhere/b"], "`trireme snapshot list`"),
     ] {
         let said = error_of(&args)?;

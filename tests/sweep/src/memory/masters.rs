@@ -160,7 +160,7 @@ impl Masters {
             "--ca=ca.crt",
             "--identity=admin",
         ]);
-        command.arg(format!("--master={}", self.cluster.api(index)));
+        command.arg(format!("--server={}", self.cluster.api(index)));
         until("a backup is saved", async || Ok(succeeds(&mut command).await?.then_some(()))).await
     }
 
