@@ -5,10 +5,11 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
+use tls_provider::{BothKeyShares, Side};
 use tower::BoxError;
 
 /// The CA bundle and the client's certificate, in PEM.
@@ -85,10 +86,10 @@ fn client_config(tls: &Tls) -> Result<Arc<ClientConfig>, BoxError> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(parse(&tls.ca_pem)?);
 
-    // rustls chooses no provider by itself in a program that links two.
+    // A program that has installed a provider may depend on it, for example for FIPS.
     let provider = CryptoProvider::get_default()
         .cloned()
-        .unwrap_or_else(|| Arc::new(aws_lc_rs::default_provider()));
+        .unwrap_or_else(|| Arc::new(tls_provider::provider(Side::Client)));
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots);
@@ -100,6 +101,7 @@ fn client_config(tls: &Tls) -> Result<Arc<ClientConfig>, BoxError> {
         let key = PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?;
         builder.with_client_auth_cert(chain, key)?
     };
+    config.kx_selector = &BothKeyShares;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }

@@ -85,7 +85,7 @@ impl HttpClient {
     }
 
     fn trusting(authorities: Authorities) -> Self {
-        let builder = ClientConfig::builder();
+        let builder = tls_provider::client_builder();
         let algorithms = builder.crypto_provider().signature_verification_algorithms;
         let verifier = Arc::new(Verifier {
             authorities: Some(authorities.into()),
@@ -274,7 +274,7 @@ mod tests {
         let mut params = rcgen::CertificateParams::new(["store.test".to_owned()]).unwrap();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         let chain = vec![params.self_signed(&key).unwrap().der().clone()];
-        let server = rustls::ServerConfig::builder().with_no_client_auth();
+        let server = tls_provider::server_builder().with_no_client_auth();
         let server = server
             .with_single_cert(chain.clone(), key.serialize_der().try_into().unwrap())
             .unwrap();

@@ -19,6 +19,7 @@ mod entry;
 mod index;
 mod macros;
 mod map;
+mod raw;
 mod serialize;
 mod settings;
 #[cfg(test)]
@@ -31,7 +32,7 @@ pub use deserializer::from_value;
 pub use entry::Entry;
 pub use index::Index;
 pub use map::Map;
-pub use serde_json::value::RawValue;
+pub use raw::RawJson;
 pub use serde_json::{
     Deserializer, Error, Number, Result, from_reader, from_str, to_string, to_string_pretty,
     to_vec, to_vec_pretty, to_writer,

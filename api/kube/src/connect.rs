@@ -107,7 +107,7 @@ pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
         roots.add(certificate).map_err(|error| malformed(&error))?;
     }
 
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let builder = tls_provider::client_builder().with_root_certificates(roots);
     let mut config = if options.token.is_some() {
         builder.with_no_client_auth()
     } else {
@@ -116,6 +116,7 @@ pub(super) fn tls(options: &Options) -> Result<Arc<ClientConfig>, Error> {
             .map_err(|error| malformed(&error))?;
         builder.with_client_auth_cert(chain, key).map_err(|error| malformed(&error))?
     };
+    config.kx_selector = &tls_provider::BothKeyShares;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }

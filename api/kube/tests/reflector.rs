@@ -15,7 +15,6 @@ use hyper::body::{Frame, Incoming};
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use rustls::ServerConfig;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -41,11 +40,9 @@ struct Master {
 
 impl Master {
     async fn start() -> Self {
-        // An error means that another test has installed it.
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
         let key = own.signing_key.serialize_der().try_into().unwrap();
-        let tls = ServerConfig::builder()
+        let tls = tls_provider::server_builder()
             .with_no_client_auth()
             .with_single_cert(vec![own.cert.der().clone()], key);
         let acceptor = TlsAcceptor::from(Arc::new(tls.unwrap()));

@@ -3,10 +3,10 @@
 use std::io::Read;
 use std::path::PathBuf;
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use raft_proto::backup as pb;
 use raft_state::{Lease, Lineage, Revocation, RevocationKind, Scalars, VersionRecord};
-use aws_lc_rs::digest::{self, SHA256};
 
 use crate::contents::push_version;
 use crate::frame::{self, FrameKind, MAGIC};

@@ -5,10 +5,10 @@
 
 use std::io::{self, BufReader, Read, Seek, Write};
 
+use aws_lc_rs::digest::{self, SHA256};
 use prost::Message;
 use raft_proto::backup as pb;
 use raft_state::Revision;
-use aws_lc_rs::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::messages::stored_message;

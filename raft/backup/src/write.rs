@@ -3,12 +3,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use prost::Message;
 use raft_proto::backup as pb;
 use raft_state::object_history::HistoryTable;
 use raft_state::{Entry, KeyRange, Keyring, Payload, RangeEnd, Revision, Revocation, Snapshot};
-use aws_lc_rs::digest::{self, SHA256};
 
 use crate::frame::{self, FrameKind, MAGIC};
 use crate::history::{self, HistoryFrame};

@@ -4,6 +4,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use std::time::Instant;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use prost::Message;
 use raft_backup::{
@@ -14,7 +15,6 @@ use raft_state::object_history::HistoryDelta;
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{Command, Txn};
-use aws_lc_rs::digest::{SHA256, digest};
 use tests_solo::{Solo, TestKeyring};
 
 /// With their values they take 20 MB, ten times what a restore may hold of them.

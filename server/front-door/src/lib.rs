@@ -255,7 +255,6 @@ mod tests {
 
     #[tokio::test]
     async fn masters_come_and_go_and_named_ones_stay() {
-        trireme_pki::tls::install_provider();
         let authority = trireme_pki::CertificateAuthority::generate().unwrap();
         let tls = trireme_pki::tls::anonymous_client(&authority.cert_pem).unwrap();
         let door = FrontDoor::new(vec![address(1)], tls);
@@ -293,7 +292,6 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_gets_from_a_silent_master_to_one_that_answers() {
-        trireme_pki::tls::install_provider();
         let authority = trireme_pki::CertificateAuthority::generate().unwrap();
         let (paused, well) = (master(false).await, master(true).await);
         let door = FrontDoor::new(

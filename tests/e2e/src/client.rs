@@ -30,7 +30,6 @@ impl Credentials {
     /// # Errors
     /// When a file is missing or holds no PEM.
     pub fn read(ca: &Path, cert: &Path, key: &Path) -> Result<Self> {
-        let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_file_iter(ca)
             .with_context(|| format!("reading {}", ca.display()))?
@@ -39,7 +38,7 @@ impl Credentials {
         }
         let chain = CertificateDer::pem_file_iter(cert)?.collect::<Result<Vec<_>, _>>()?;
         let key = PrivateKeyDer::from_pem_file(key)?;
-        let mut config = ClientConfig::builder()
+        let mut config = tls_provider::client_builder()
             .with_root_certificates(roots)
             .with_client_auth_cert(chain, key)?;
         config.alpn_protocols = vec![b"h2".to_vec()];
@@ -63,11 +62,11 @@ impl Credentials {
     /// No client certificate, and any server certificate is accepted: for servers on loopback.
     ///
     /// # Panics
-    /// Never: ring speaks TLS 1.2 and 1.3.
+    /// Never: the provider speaks TLS 1.2 and 1.3.
     pub fn insecure() -> Self {
-        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let provider = Arc::new(tls_provider::provider(tls_provider::Side::Client));
         Self(Arc::new(
-            api_client::unverified_tls(provider).expect("ring speaks the default versions"),
+            api_client::unverified_tls(provider).expect("it speaks the default versions"),
         ))
     }
 }

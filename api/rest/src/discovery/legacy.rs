@@ -2,9 +2,9 @@
 
 use api_json::{Value, json};
 use api_kinds::Kind;
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use aws_lc_rs::digest::{SHA256, digest};
 
 use super::catalog::{self, Group, GroupVersion};
 use crate::api::Api;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use api_json::{Map, RawValue, Text, Value, write_string};
+use api_json::{Map, RawJson, Text, Value, write_string};
 use api_kinds::Kind;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
@@ -14,7 +14,7 @@ use crate::Status;
 pub(crate) struct PartialObject<'a> {
     /// Without managedFields, and with only the wanted fields of the spec.
     pub(crate) decoded: Value,
-    managers: Option<&'a RawValue>,
+    managers: Option<RawJson<'a>>,
     /// The other fields of the spec, without braces.
     spec: Vec<u8>,
 }
@@ -75,7 +75,7 @@ struct Parts<'a> {
 
 /// The fields of an object in their order, each as text. It is its own visitor.
 #[derive(Default)]
-struct RawFields<'a>(Vec<(Text, &'a RawValue)>);
+struct RawFields<'a>(Vec<(Text, RawJson<'a>)>);
 
 impl<'de: 'a, 'a> Deserialize<'de> for RawFields<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

@@ -1,15 +1,15 @@
-//! RSA signatures (RFC 8017) by keys of 1024 to 2047 bits, which Go verifies and ring does not.
-//! Longer keys are left to ring.
+//! RSA signatures (RFC 8017) by keys of 1024 to 2047 bits, which Go verifies. aws-lc-rs has no PSS
+//! for them. Longer keys are left to it.
 //!
 //! Nothing here is secret, so nothing needs constant time. Nothing is parsed: the expected block is
 //! built, and compared whole.
 
 use std::ops::Range;
 
-use num_bigint::BigUint;
 use aws_lc_rs::digest::{self, Algorithm, SHA256, SHA384};
+use num_bigint::BigUint;
 
-/// From Go's smallest key to ring's.
+/// From Go's smallest key to that of aws-lc-rs.
 const MODULUS_BITS: Range<u64> = 1024..2048;
 /// Go takes public exponents below 2^31.
 const EXPONENT_BITS: Range<u64> = 2..32;

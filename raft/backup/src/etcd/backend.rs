@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
-use aws_lc_rs::digest::{Context, SHA256};
 
 use super::live_keys::{decode, parse_version};
 use super::{FINISHED_COMPACT, SCHEDULED_COMPACT, bucket, import, parse_revision, users};

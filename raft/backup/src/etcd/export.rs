@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use prost::Message;
 use raft_proto::etcd::mvccpb::KeyValue;
 use raft_state::{Entry, RESERVED_KEY, Snapshot};
-use aws_lc_rs::digest::{self, SHA256};
 
 use super::{FINISHED_COMPACT, SCHEDULED_COMPACT, StoredLease, bucket, revision_key, users};
 use crate::bbolt::write::{Entries, Writer};

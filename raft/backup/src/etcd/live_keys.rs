@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use prost::Message;
 use raft_proto::etcd::mvccpb::KeyValue;
 use raft_state::{Revision, RevisionKey};
-use aws_lc_rs::digest::{self, SHA256};
 
 use super::{FINISHED_COMPACT, ReadAt, bucket, parse_revision};
 use crate::Error;

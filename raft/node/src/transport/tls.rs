@@ -3,10 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, CommonState, RootCertStore, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
@@ -33,16 +31,12 @@ fn roots(tls: &PeerTls) -> Result<RootCertStore, Error> {
 
 /// The configuration of the peer port, and the certificate that it shows.
 pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Certificate>), Error> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
     let chain = certificates(&tls.cert_pem)?;
     let own =
         chain.first().and_then(|leaf| Certificate::parse(leaf)).ok_or("there is no certificate")?;
 
-    let verifier =
-        WebPkiClientVerifier::builder_with_provider(Arc::new(roots(tls)?), provider.clone())
-            .build()?;
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
+    let verifier = tls_provider::client_verifier_builder(roots(tls)?).build()?;
+    let mut config = tls_provider::server_builder()
         .with_client_cert_verifier(verifier)
         .with_single_cert(chain, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -52,10 +46,10 @@ pub(crate) fn server_config(tls: &PeerTls) -> Result<(Arc<ServerConfig>, Arc<Cer
 /// The configuration of connections to other members.
 fn client_config(tls: &PeerTls) -> Result<Arc<ClientConfig>, Error> {
     let chain = certificates(&tls.cert_pem)?;
-    let mut config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()?
+    let mut config = tls_provider::client_builder()
         .with_root_certificates(roots(tls)?)
         .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;
+    config.kx_selector = &tls_provider::BothKeyShares;
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }

@@ -12,7 +12,6 @@ use api_rest::Identity;
 use raft_node::Certificate;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, ServerConfig, SignatureScheme};
 use trireme_pki::{CertifiedKey, tls};
@@ -156,7 +155,7 @@ impl ServerTls for ApiTls {
 }
 
 fn verifier(pem: &str) -> Result<Arc<dyn ClientCertVerifier>> {
-    Ok(WebPkiClientVerifier::builder(Arc::new(tls::roots(pem)?)).build()?)
+    Ok(tls_provider::client_verifier_builder(tls::roots(pem)?).build()?)
 }
 
 /// A verifier that names the CAs to clients and checks the handshake's signature, but accepts any
@@ -214,7 +213,6 @@ mod tests {
 
     #[test]
     fn the_authority_decides_between_user_proxy_and_nobody() {
-        tls::install_provider();
         let [own, people, proxies, foreign] =
             [(); 4].map(|()| CertificateAuthority::generate().unwrap());
         let pair = own.issue(&Subject::api_server(&[])).unwrap();

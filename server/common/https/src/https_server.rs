@@ -335,7 +335,6 @@ mod tests {
             LOGGING.call_once(|| {
                 tracing_subscriber::fmt().with_ansi(false).with_writer(|| LogWriter).init()
             });
-            tls::install_provider();
             let authority = CertificateAuthority::generate().unwrap();
             let key = authority.issue(&Subject::api_server(&[])).unwrap();
             let (_, config) = watch::channel::<Arc<dyn ServerTls>>(

@@ -9,7 +9,6 @@ use api_proto::v1;
 use api_proto::v1::cluster_client::ClusterClient;
 use hyper_util::rt::TokioIo;
 use rustls::CertificateError;
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -82,9 +81,7 @@ pub(super) async fn authority(
 
 /// A TLS connection that accepts any server certificate.
 async fn connect_unverified(master: &str) -> Result<Channel, JoinError> {
-    let provider = CryptoProvider::get_default().cloned();
-    let provider =
-        provider.ok_or_else(|| JoinError::Permanent(anyhow!("no TLS provider is installed")))?;
+    let provider = Arc::new(tls_provider::provider(tls_provider::Side::Client));
     let config =
         api_client::unverified_tls(provider).map_err(|error| JoinError::Permanent(error.into()))?;
     let connector = TlsConnector::from(Arc::new(config));

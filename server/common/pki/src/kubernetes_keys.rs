@@ -4,11 +4,12 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use aws_lc_rs::agreement::{ECDH_P256, PrivateKey};
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use p256::elliptic_curve::sec1::ToSec1Point;
 use rcgen::{KeyPair, PublicKeyData};
-use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::keyring::Keyring;
 use crate::{CertifiedKey, key_formats};
@@ -19,12 +20,6 @@ pub const TOKEN_KEY: &str = "sa.key";
 pub const TOKEN_PUBLIC_KEYS: &str = "sa.pub";
 /// The CA of the front proxy, without `.crt` and `.key`.
 pub const FRONT_PROXY_CA: &str = "front-proxy-ca";
-
-/// The bytes before the scalar, and before the point, of a P-256 key in PKCS#8 (RFC 5915).
-const BEFORE_SCALAR: &[u8] =
-    b"\x30\x81\x87\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\
-    \x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x04\x6d\x30\x6b\x02\x01\x01\x04\x20";
-const BEFORE_POINT: &[u8] = b"\xa1\x44\x03\x42\x00";
 
 /// The optional files of a master's `--tls-dir`. Each takes the place of a key that is otherwise
 /// derived from the keyring.
@@ -68,19 +63,19 @@ pub fn key_id(key: &KeyPair) -> String {
 
 /// The key pair of a seed. One in four billion seeds is not a valid key; every master then uses its
 /// hash instead.
-///
-/// ring signs, but computes public keys only for private keys that it has generated itself.
 fn p256_key_pair(mut seed: [u8; 32]) -> Result<KeyPair> {
-    let point = loop {
-        match p256::SecretKey::from_slice(&seed) {
-            Ok(key) => break key.public_key().to_sec1_point(false),
+    // Only the type for key agreement takes a bare scalar. Its PKCS#8 is that of a signing key.
+    let key = loop {
+        match PrivateKey::from_private_key(&ECDH_P256, &seed) {
+            Ok(key) => break key,
             Err(_) => {
                 let next = digest(&SHA256, &seed);
                 seed.copy_from_slice(next.as_ref());
             }
         }
     };
-    Ok(KeyPair::try_from([BEFORE_SCALAR, &seed, BEFORE_POINT, point.as_bytes()].concat())?)
+    let pkcs8: Pkcs8V1Der<'_> = key.as_der().context("encoding a derived key")?;
+    Ok(KeyPair::try_from(pkcs8.as_ref())?)
 }
 
 #[cfg(test)]

@@ -2,15 +2,15 @@
 //! `--service-account-key-file`.
 
 use anyhow::{Context, Result, ensure};
+use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo};
 
 use crate::key_formats;
 
-/// Keys as ring reads them: PKCS#1 for RSA, an uncompressed point for ECDSA. Neither form can be
+/// Keys as aws-lc-rs reads them: PKCS#1 for RSA, an uncompressed point for ECDSA. Neither form can be
 /// taken for the other.
 #[derive(Clone, Debug, Default)]
 pub struct PublicKeys(Vec<Vec<u8>>);
@@ -64,9 +64,9 @@ fn public_key(block: &Pem) -> Result<Option<Vec<u8>>> {
 
 #[cfg(test)]
 mod tests {
-    use rcgen::{CertificateParams, KeyPair};
     use aws_lc_rs::rand::SystemRandom;
     use aws_lc_rs::signature::EcdsaKeyPair;
+    use rcgen::{CertificateParams, KeyPair};
 
     use super::*;
 
@@ -76,7 +76,7 @@ mod tests {
             (crate::generate_key().unwrap(), crate::generate_key().unwrap(), SystemRandom::new());
         let sign = |pair: &KeyPair| {
             let algorithm = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
-            let key = EcdsaKeyPair::from_pkcs8(algorithm, pair.serialized_der(), &random).unwrap();
+            let key = EcdsaKeyPair::from_pkcs8(algorithm, pair.serialized_der()).unwrap();
             key.sign(&random, b"claims").unwrap().as_ref().to_vec()
         };
         let certificate = CertificateParams::default().self_signed(&pair).unwrap().pem();

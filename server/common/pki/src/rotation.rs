@@ -175,8 +175,10 @@ mod tests {
     fn accepts(ca_pem: &str, server: &CertifiedKey) -> bool {
         let chain: Vec<_> =
             CertificateDer::pem_slice_iter(server.cert_pem.as_bytes()).flatten().collect();
+        let roots = Arc::new(tls::roots(ca_pem).unwrap());
+        let provider = Arc::new(tls_provider::provider(tls_provider::Side::Client));
         let verifier =
-            WebPkiServerVerifier::builder(Arc::new(tls::roots(ca_pem).unwrap())).build().unwrap();
+            WebPkiServerVerifier::builder_with_provider(roots, provider).build().unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         verifier.verify_server_cert(&chain[0], &chain[1..], &name, &[], UnixTime::now()).is_ok()
     }
@@ -193,7 +195,6 @@ mod tests {
 
     #[test]
     fn a_master_is_trusted_by_clients_of_the_last_cas() {
-        tls::install_provider();
         let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
         let open = || CertificateAuthority::open_or_generate(&at("ca.crt"), &at("ca.key")).unwrap();

@@ -6,16 +6,16 @@ use anyhow::{Context, Result};
 use raft_node::Certificate;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use tls_provider::{BothKeyShares, Side, client_verifier_builder};
 
 use crate::CertifiedKey;
 
-/// Makes ring the provider of cryptography: rustls refuses to choose when two are linked in.
+/// Sets the provider of tonic's clients, which can take it only from the process's default.
 pub fn install_provider() {
     // An error means that it is installed already, which is as good.
-    let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
+    let _ = tls_provider::provider(Side::Client).install_default();
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>> {
@@ -40,15 +40,14 @@ pub fn roots(ca_pem: &str) -> Result<RootCertStore> {
 /// A port where a client certificate is checked when the client has one; without, the client is
 /// anonymous.
 pub fn api_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
-    let verifier =
-        WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).allow_unauthenticated().build()?;
+    let verifier = client_verifier_builder(roots(ca_pem)?).allow_unauthenticated().build()?;
     server(verifier, pair)
 }
 
 /// A port where every client needs a certificate of the cluster's authority. gRPC clients speak
 /// HTTP/2; HTTP/1.1 is for `/health` and `/metrics`.
 pub fn mutual_server(ca_pem: &str, pair: &CertifiedKey) -> Result<Arc<ServerConfig>> {
-    server(WebPkiClientVerifier::builder(Arc::new(roots(ca_pem)?)).build()?, pair)
+    server(client_verifier_builder(roots(ca_pem)?).build()?, pair)
 }
 
 /// A port whose clients are checked by `verifier`.
@@ -56,7 +55,7 @@ pub fn server(
     verifier: Arc<dyn ClientCertVerifier>,
     pair: &CertifiedKey,
 ) -> Result<Arc<ServerConfig>> {
-    let mut config = ServerConfig::builder()
+    let mut config = tls_provider::server_builder()
         .with_client_cert_verifier(verifier)
         .with_single_cert(certificates(&pair.cert_pem)?, private_key(&pair.key_pem)?)?;
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
@@ -65,9 +64,10 @@ pub fn server(
 
 /// A client that trusts the cluster's authority and has no certificate.
 pub fn anonymous_client(ca_pem: &str) -> Result<Arc<ClientConfig>> {
-    Ok(Arc::new(
-        ClientConfig::builder().with_root_certificates(roots(ca_pem)?).with_no_client_auth(),
-    ))
+    let builder = tls_provider::client_builder().with_root_certificates(roots(ca_pem)?);
+    let mut config = builder.with_no_client_auth();
+    config.kx_selector = &BothKeyShares;
+    Ok(Arc::new(config))
 }
 
 /// User and groups of a verified client certificate; `None` when it names no user.
@@ -104,10 +104,8 @@ mod tests {
         to.process_new_packets().unwrap();
     }
 
-    /// Fails with a version of rustls that prefers P-384: `libraries.md` has the cost.
     #[test]
-    fn a_handshake_takes_one_round_trip_with_x25519() {
-        install_provider();
+    fn a_handshake_takes_one_round_trip_with_ml_kem() {
         let authority = CertificateAuthority::generate().unwrap();
         let pair = authority.issue(&Subject::api_server(&[])).unwrap();
         let client = anonymous_client(&authority.cert_pem).unwrap();
@@ -120,7 +118,10 @@ mod tests {
         deliver(&mut server, &mut client);
 
         assert!(!client.is_handshaking());
-        assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), NamedGroup::X25519);
+        assert_eq!(
+            client.negotiated_key_exchange_group().unwrap().name(),
+            NamedGroup::X25519MLKEM768
+        );
     }
 
     #[test]

@@ -77,7 +77,6 @@ async fn echo(request: Request<Incoming>) -> io::Result<u64> {
 }
 
 fn dialer_to(authority: &CertificateAuthority, serving: &CertifiedKey) -> NetworkDialer {
-    tls::install_provider();
     let keyring = Keyring::generate().unwrap();
     // As another master would derive it.
     let clients = FrontProxy::derive(&keyring).unwrap().ca_pem + &authority.cert_pem;

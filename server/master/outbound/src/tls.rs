@@ -45,7 +45,7 @@ impl Credentials {
         let master_names: &[&str] =
             if tls.certificate == ClientCertificate::KubeletClient { &MASTER_NAMES } else { &[] };
         let verifier = Verifier { authorities, algorithms: *ALGORITHMS, master_names };
-        let builder = ClientConfig::builder()
+        let builder = tls_provider::client_builder()
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier));
 

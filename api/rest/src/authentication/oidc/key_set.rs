@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use api_json::Value;
 use api_kinds::accessors::text;
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use p521::ecdsa::signature::Verifier;
 use aws_lc_rs::digest::{SHA256, SHA384, SHA512};
 use aws_lc_rs::signature::{self as algorithms, RsaPublicKeyComponents, UnparsedPublicKey};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tokio::time::Instant;
 
 use crate::token::jwt::Unverified;
@@ -100,10 +99,7 @@ fn verify(key: &Value, token: &Unverified<'_>) -> Option<()> {
         ("RSA", "PS512") => rsa(&algorithms::RSA_PSS_2048_8192_SHA512, (Padding::Pss, &SHA512)),
         ("EC", "ES256") => ecdsa(&algorithms::ECDSA_P256_SHA256_FIXED),
         ("EC", "ES384") => ecdsa(&algorithms::ECDSA_P384_SHA384_FIXED),
-        ("EC", "ES512") => {
-            let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(&point()?).ok()?;
-            key.verify(message, &p521::ecdsa::Signature::from_slice(signature).ok()?).ok()
-        }
+        ("EC", "ES512") => ecdsa(&algorithms::ECDSA_P521_SHA512_FIXED),
         _ => None,
     }
 }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use api_json::{Value, json};
 use api_rest::access::{ActiveAuthentication, AuthenticationConfiguration, ReviewWebhook};
 use api_rest::outbound::{DialError, Dialer, InProcess, Peer};
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use axum::body::Body;
 use axum::response::Redirect;
 use axum::routing::get;
@@ -16,8 +18,6 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use http::{Request, Response};
 use parking_lot::Mutex;
-use aws_lc_rs::rand::SystemRandom;
-use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 
 use super::server;
 
@@ -34,13 +34,7 @@ jwt:
   userValidationRules: [{expression: "user.groups.all(g, !g.startsWith('system:'))"}]"#;
 
 fn key() -> EcdsaKeyPair {
-    let random = SystemRandom::new();
-    EcdsaKeyPair::from_pkcs8(
-        &ES256,
-        EcdsaKeyPair::generate_pkcs8(&ES256, &random).unwrap().as_ref(),
-        &random,
-    )
-    .unwrap()
+    EcdsaKeyPair::generate(&ES256).unwrap()
 }
 
 /// The discovery document and the key set in one.

@@ -143,12 +143,12 @@ impl JwtKeys for Keys {
             }
             Method::Rsa(padding, _) => {
                 let key = sig::RsaKeyPair::from_pkcs8(&self.private).ok()?;
-                let mut signature = vec![0; key.public().modulus_len()];
+                let mut signature = vec![0; key.public_modulus_len()];
                 key.sign(padding, &random, message, &mut signature).ok()?;
                 signature
             }
             Method::Ecdsa(curve, _) => {
-                let key = sig::EcdsaKeyPair::from_pkcs8(curve, &self.private, &random).ok()?;
+                let key = sig::EcdsaKeyPair::from_pkcs8(curve, &self.private).ok()?;
                 key.sign(&random, message).ok()?.as_ref().to_vec()
             }
             Method::Ed25519 => {

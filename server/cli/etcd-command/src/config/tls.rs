@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Result, bail, ensure};
-use rustls::SupportedProtocolVersion;
 use rustls::crypto::CryptoProvider;
 use rustls::version::{TLS12, TLS13};
+use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
+use tls_provider::Side;
 use trireme_envtest::Flags;
 
 use super::url::{Url, host};
@@ -14,7 +15,7 @@ use super::url::{Url, host};
 /// The versions and cipher suites of both ports.
 #[derive(Clone)]
 pub(crate) struct Protocols {
-    pub(crate) provider: Arc<CryptoProvider>,
+    cipher_suites: Vec<SupportedCipherSuite>,
     pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
 }
 
@@ -30,17 +31,22 @@ impl Protocols {
         let allowed = version("tls-min-version", 0)?..=version("tls-max-version", 1)?;
         ensure!(!allowed.is_empty(), "--tls-min-version must not be above --tls-max-version");
 
-        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        let mut cipher_suites = tls_provider::provider(Side::Server).cipher_suites;
         let names = flags.take_list("cipher-suites");
         // As in Go, the list does not restrict TLS 1.3, and ChaCha20's names may lack the hash.
-        provider.cipher_suites.retain(|suite| {
+        cipher_suites.retain(|suite| {
             let own = format!("{:?}", suite.suite());
             let is_listed = names
                 .iter()
                 .any(|name| matches!(own.strip_prefix(name.trim()), Some("" | "_SHA256")));
             names.is_empty() || suite.tls13().is_some() || is_listed
         });
-        Ok(Self { provider: Arc::new(provider), versions: [&TLS12, &TLS13][allowed].to_vec() })
+        Ok(Self { cipher_suites, versions: [&TLS12, &TLS13][allowed].to_vec() })
+    }
+
+    pub(crate) fn provider(&self, side: Side) -> Arc<CryptoProvider> {
+        let cipher_suites = self.cipher_suites.clone();
+        Arc::new(CryptoProvider { cipher_suites, ..tls_provider::provider(side) })
     }
 }
 

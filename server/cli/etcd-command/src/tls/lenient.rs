@@ -98,7 +98,8 @@ mod tests {
             });
         let verifier = LenientVerifier {
             trusted: [&ca, &expired_ca, &end_entity].map(|issuer| issuer.der().clone()).to_vec(),
-            algorithms: rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms,
+            algorithms: tls_provider::provider(tls_provider::Side::Server)
+                .signature_verification_algorithms,
         };
         let accepts = |der: &CertificateDer<'_>| verifier.accepts(der, UnixTime::now());
         assert_eq!(

@@ -19,6 +19,7 @@ use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     ServerConfig, SignatureScheme,
 };
+use tls_provider::{BothKeyShares, Side};
 use tokio::sync::watch;
 use trireme_pki::{CertifiedKey, reload};
 use x509_parser::prelude::{GeneralName, parse_x509_certificate, parse_x509_crl, parse_x509_pem};
@@ -91,7 +92,7 @@ pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
     let verifier = match &flags.ca {
         None => WebPkiClientVerifier::no_client_auth(),
         Some(ca) => Arc::new(ClientVerifier {
-            chain: WebPkiClientVerifier::builder(Arc::new(roots(ca)?)).build()?,
+            chain: tls_provider::client_verifier_builder(roots(ca)?).build()?,
             lenient: lenient_verifier(flags)?,
             signatures: verifier(flags, None),
             revoked: flags.crl.as_deref().map(revoked_serials).transpose()?.unwrap_or_default(),
@@ -100,7 +101,7 @@ pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
         }),
     };
 
-    let builder = ServerConfig::builder_with_provider(protocols.provider.clone())
+    let builder = ServerConfig::builder_with_provider(protocols.provider(Side::Server))
         .with_protocol_versions(&protocols.versions)?;
     let config = builder.with_client_cert_verifier(verifier).with_single_cert(chain, key);
     let mut config = config.with_context(|| format!("using {} and its key", files[0].display()))?;
@@ -110,8 +111,7 @@ pub(crate) fn server(flags: &TlsFlags) -> Result<ServerConfig> {
 
 /// The configuration of connections to peers.
 pub(crate) fn client(flags: &TlsFlags) -> Result<ClientConfig> {
-    let provider = &flags.protocols.provider;
-    let builder = ClientConfig::builder_with_provider(provider.clone())
+    let builder = ClientConfig::builder_with_provider(flags.protocols.provider(Side::Client))
         .with_protocol_versions(&flags.protocols.versions)?;
 
     let authorities = match &flags.ca {
@@ -128,10 +128,12 @@ pub(crate) fn client(flags: &TlsFlags) -> Result<ClientConfig> {
     let verifier = verifier(flags, authorities);
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
     let pair = flags.outgoing_pair.as_ref().or(flags.pair.as_ref());
-    Ok(match pair.map(read_pair).transpose()? {
+    let mut config = match pair.map(read_pair).transpose()? {
         Some((chain, key)) => builder.with_client_auth_cert(chain, key)?,
         None => builder.with_no_client_auth(),
-    })
+    };
+    config.kx_selector = &BothKeyShares;
+    Ok(config)
 }
 
 fn parse_file<T>(path: &Path, parse: impl FnOnce(&[u8]) -> Result<T>) -> Result<T> {
@@ -154,14 +156,14 @@ fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 }
 
 fn verifier(flags: &TlsFlags, authorities: Option<Authorities>) -> Verifier {
-    let algorithms = flags.protocols.provider.signature_verification_algorithms;
+    let algorithms = flags.protocols.provider(Side::Server).signature_verification_algorithms;
     Verifier { authorities: authorities.map(Arc::new), algorithms, master_names: &[] }
 }
 
 fn lenient_verifier(flags: &TlsFlags) -> Result<LenientVerifier> {
     Ok(LenientVerifier {
         trusted: flags.ca.as_deref().map(read_certificates).transpose()?.unwrap_or_default(),
-        algorithms: flags.protocols.provider.signature_verification_algorithms,
+        algorithms: flags.protocols.provider(Side::Server).signature_verification_algorithms,
     })
 }
 

@@ -7,20 +7,26 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::path::Path;
 
-use aes::cipher::{BlockDecrypt, KeyInit, KeyIvInit, StreamCipher};
 use anyhow::{Context, Result, bail, ensure};
 use api_json::Value;
 use api_kinds::accessors::{items, text};
+use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
+use aws_lc_rs::cipher::{
+    AES_128, AES_192, AES_256, DecryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey,
+};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Prk};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use poly1305::universal_hash::KeyInit;
 use prost::Message;
-use aws_lc_rs::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
-use aws_lc_rs::hkdf::{HKDF_SHA256, Prk};
+use salsa20::cipher::{KeyIvInit, StreamCipher};
 use trireme_pki::encryption::{EncryptionConfig, KmsPlugin, WrappedKey};
 
 const ENCRYPTED: &[u8] = b"k8s:enc:";
 /// The size of an AES block, and of Poly1305's tag.
 const BLOCK_BYTES: usize = 16;
+/// aws-lc-rs panics on a longer seed. kube-apiserver's have 32 bytes.
+const SEED_BYTES_MAX: usize = 64;
 
 /// Opens a value, given the secret and the value's key in etcd. `None` when it does not open.
 type Open = fn(secret: &[u8], key: &[u8], value: &[u8]) -> Option<Vec<u8>>;
@@ -51,6 +57,9 @@ impl EncryptedObject {
             return open_gcm(secret, key, &self.data);
         }
 
+        if secret.len() > SEED_BYTES_MAX {
+            return None;
+        }
         let (info, value) = self.data.split_at_checked(32)?;
         let mut derived = [0; 32];
         Prk::new_less_safe(HKDF_SHA256, secret)
@@ -175,36 +184,20 @@ fn looks_like_object(value: &[u8]) -> bool {
     [&b"k8s\0"[..], b"{\"", b"\xd9\xd9\xf7"].iter().any(|start| value.starts_with(start))
 }
 
-fn open_cbc(secret: &[u8], _: &[u8], value: &[u8]) -> Option<Vec<u8>> {
-    match secret.len() {
-        16 => cbc(&aes::Aes128::new_from_slice(secret).ok()?, value),
-        24 => cbc(&aes::Aes192::new_from_slice(secret).ok()?, value),
-        _ => cbc(&aes::Aes256::new_from_slice(secret).ok()?, value),
-    }
-}
-
 /// The IV, then blocks with the padding of PKCS #7.
-fn cbc(
-    cipher: &impl BlockDecrypt<BlockSize = aes::cipher::consts::U16>,
-    value: &[u8],
-) -> Option<Vec<u8>> {
-    let mut plain = value
-        .get(BLOCK_BYTES..)
-        .filter(|blocks| blocks.len().is_multiple_of(BLOCK_BYTES))?
-        .to_vec();
-    for (block, previous) in
-        plain.chunks_exact_mut(BLOCK_BYTES).zip(value.chunks_exact(BLOCK_BYTES))
-    {
-        cipher.decrypt_block(aes::Block::from_mut_slice(block));
-        block.iter_mut().zip(previous).for_each(|(byte, mask)| *byte ^= mask);
-    }
+fn open_cbc(secret: &[u8], _: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    let algorithm = match secret.len() {
+        16 => &AES_128,
+        24 => &AES_192,
+        _ => &AES_256,
+    };
+    let key = UnboundCipherKey::new(algorithm, secret).ok()?;
+    let cipher = PaddedBlockDecryptingKey::cbc_pkcs7(key).ok()?;
 
-    let padding = *plain.last()?;
-    if !(1..=BLOCK_BYTES).contains(&usize::from(padding)) {
-        return None;
-    }
-    let padding_bytes = plain.split_off(plain.len() - usize::from(padding));
-    padding_bytes.iter().all(|byte| *byte == padding).then_some(plain)
+    let (iv, blocks) = value.split_first_chunk::<BLOCK_BYTES>()?;
+    let mut blocks = blocks.to_vec();
+    let plain = cipher.decrypt(&mut blocks, DecryptionContext::Iv128(iv.into())).ok()?;
+    Some(plain.to_vec())
 }
 
 /// The nonce, the text, the tag. The key in etcd is the associated data.
@@ -240,6 +233,14 @@ mod tests {
     use api_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_seed_of_any_length_fails_without_a_panic() {
+        let object = EncryptedObject { data: vec![0; 80], is_seed: true, ..Default::default() };
+        for length in [0, 32, SEED_BYTES_MAX, SEED_BYTES_MAX + 1] {
+            assert_eq!(object.open(&vec![7; length], b"key"), None);
+        }
+    }
 
     /// That the right key opens a value, `tests/e2e` shows with those of a kube-apiserver.
     #[test]

@@ -3,10 +3,10 @@
 //!
 //! The file names its plugin, so every command that reads it works without further flags.
 
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost::Message;
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 
 use super::kms::{KmsError, KmsPlugin, WrappedKey};

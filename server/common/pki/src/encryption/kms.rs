@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use hyper_util::rt::TokioIo;
 use prost::Message;
-use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 use tonic::transport::Endpoint;

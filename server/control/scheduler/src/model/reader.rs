@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 
-use api_json::RawValue;
+use api_json::RawJson;
 use api_types::core::{self, PodPhase};
 use api_types::{View, typed};
 use memchr::memmem::Finder;
@@ -21,7 +21,7 @@ pub const RESIZE_EVALUATED: &str = "SchedulerEvaluationCompleted";
 /// The reason of that condition.
 pub const RESIZE_EVALUATED_REASON: &str = "DeferredPodResize";
 
-type Raw<'a> = Option<&'a RawValue>;
+type Raw<'a> = Option<RawJson<'a>>;
 
 /// Declares a part of a pod: the `raw` and `nested` fields make the class, the `own` strings do
 /// not.

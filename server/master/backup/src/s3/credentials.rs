@@ -163,7 +163,6 @@ mod tests {
 
     #[tokio::test]
     async fn a_roles_keys_are_refreshed_and_outlast_a_failure() {
-        trireme_pki::tls::install_provider();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let source = CredentialSource::role(&format!("http://{}/", listener.local_addr().unwrap()));
         let documents = [

@@ -9,7 +9,6 @@ use super::*;
 const PART: usize = 64 << 10;
 
 fn bucket(mock: &Mock, part_bytes: usize) -> Bucket {
-    trireme_pki::tls::install_provider();
     let endpoint: Url = format!("http://{}", mock.address).parse().unwrap();
     let bucket =
         rusty_s3::Bucket::new(endpoint, UrlStyle::Path, "b".to_owned(), "r".to_owned()).unwrap();

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use api_proto::etcd::authpb::{Store, User};
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use parking_lot::Mutex;
-use aws_lc_rs::hmac;
 use serde_json::{Value, json};
 
 use crate::settings::{JwtKeys, Settings};

@@ -141,13 +141,17 @@ where
 }
 
 fn http_server(calls: CallExecutor, streams_max: u32) -> Builder<CallExecutor> {
+    // h2 remembers twice as many reset streams as its limit allows open ones, so the largest limit
+    // would let a client fill the memory. Without a limit it remembers 8,192.
+    let streams_limit = (streams_max != u32::MAX).then_some(streams_max);
+
     let mut builder = Builder::new(calls);
     builder
         .http2()
         .timer(TokioTimer::new())
         // As etcd's servers: clients put all they do on one connection, and cancel watches by the
         // thousand.
-        .max_concurrent_streams(streams_max)
+        .max_concurrent_streams(streams_limit)
         .max_pending_accept_reset_streams(Some(1 << 16))
         .max_local_error_reset_streams(None)
         .initial_stream_window_size(1 << 20)

@@ -1,6 +1,6 @@
 //! The calls of `trireme.v1.Objects` about the history: each is a request to its REST route.
 
-use api_json::RawValue;
+use api_json::RawJson;
 use api_proto::v1;
 use axum::Router;
 use http::Method;
@@ -36,9 +36,9 @@ struct Item<'a> {
     name: String,
     uid: String,
     #[serde(borrow)]
-    object: Option<&'a RawValue>,
+    object: Option<RawJson<'a>>,
     #[serde(borrow)]
-    previous: Option<&'a RawValue>,
+    previous: Option<RawJson<'a>>,
     unreadable: bool,
 }
 
@@ -64,7 +64,7 @@ pub(super) async fn page(
     let body = call.page(api, PATH, query.limit).await?;
 
     let Page { items, r#continue, oldest, oldest_revision, revision } = parse(&body)?;
-    let json = |raw: Option<&RawValue>| {
+    let json = |raw: Option<RawJson<'_>>| {
         raw.map(|raw| body.slice_ref(raw.get().as_bytes())).unwrap_or_default()
     };
     let change = |item: Item<'_>| v1::ObjectChange {

@@ -1,7 +1,7 @@
 //! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same
 //! filters and handlers.
 
-use api_json::{RawValue, Value, json};
+use api_json::{RawJson, Value, json};
 use api_proto::v1;
 use api_proto::v1::patch_object_request::Type as PatchType;
 use axum::Router;
@@ -276,7 +276,7 @@ struct List<'a> {
     api_version: String,
     metadata: Metadata,
     #[serde(borrow)]
-    items: Vec<&'a RawValue>,
+    items: Vec<RawJson<'a>>,
 }
 
 /// The length of a list. Only the response of an aggregated API must be read for it.
@@ -291,7 +291,8 @@ fn event(line: &Bytes) -> Result<v1::ObjectEvent, Status> {
     #[derive(Deserialize)]
     struct Event<'a> {
         r#type: &'a str,
-        object: &'a RawValue,
+        #[serde(borrow)]
+        object: RawJson<'a>,
     }
     let event: Event<'_> = parse(line)?;
     let json = line.slice_ref(event.object.get().as_bytes());

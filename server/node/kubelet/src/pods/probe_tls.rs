@@ -7,18 +7,19 @@
 
 use std::sync::{Arc, LazyLock};
 
-use aes::cipher::{BlockDecrypt, BlockEncrypt, KeyInit};
-use aes::{Aes128, Aes256, Block};
+use aws_lc_rs::cipher::{
+    AES_128, AES_256, DecryptingKey, DecryptionContext, EncryptingKey, UnboundCipherKey,
+};
+use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::hmac;
-use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use rustls::crypto::CipherSuiteCommon;
+use rustls::crypto::aws_lc_rs::cipher_suite::{
+    TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
+};
 use rustls::crypto::cipher::{
     AeadKey, InboundOpaqueMessage, InboundPlainMessage, KeyBlockShape, MessageDecrypter,
     MessageEncrypter, OutboundOpaqueMessage, OutboundPlainMessage, PrefixedPayload,
     Tls12AeadAlgorithm, UnsupportedOperationError, make_tls12_aad,
-};
-use rustls::crypto::aws_lc_rs::cipher_suite::{
-    TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
 };
 use rustls::{
     CipherSuite, ConnectionTrafficSecrets, Error, SupportedCipherSuite, Tls12CipherSuite,
@@ -51,7 +52,7 @@ static CBC_SUITES: LazyLock<Vec<Tls12CipherSuite>> = LazyLock::new(|| {
 
 /// `protocols` are offered by ALPN.
 pub fn config(protocols: &[&str]) -> Result<Arc<rustls::ClientConfig>, Error> {
-    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    let mut provider = tls_provider::provider(tls_provider::Side::Client);
     provider.cipher_suites.extend(CBC_SUITES.iter().map(SupportedCipherSuite::Tls12));
     let mut config = api_client::probe_tls(Arc::new(provider))?;
     config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
@@ -67,11 +68,11 @@ struct Cbc {
 
 impl Tls12AeadAlgorithm for Cbc {
     fn encrypter(&self, mac_key: AeadKey, key: &[u8], _: &[u8]) -> Box<dyn MessageEncrypter> {
-        Box::new(Records::new(&mac_key, key))
+        Box::new(Records::new(EncryptingKey::cbc, &mac_key, key))
     }
 
     fn decrypter(&self, mac_key: AeadKey, key: &[u8]) -> Box<dyn MessageDecrypter> {
-        Box::new(Records::new(&mac_key, key))
+        Box::new(Records::new(DecryptingKey::cbc, &mac_key, key))
     }
 
     fn key_block_shape(&self) -> KeyBlockShape {
@@ -92,38 +93,33 @@ impl Tls12AeadAlgorithm for Cbc {
     }
 }
 
-enum Aes {
-    Short(Box<Aes128>),
-    Long(Box<Aes256>),
-}
-
 /// The records of one direction: an IV, then the text, its MAC and padding, encrypted.
-struct Records {
-    aes: Aes,
+struct Records<K> {
+    aes: K,
     mac: hmac::Key,
 }
 
-impl Records {
-    fn new(mac_key: &AeadKey, key: &[u8]) -> Self {
-        let aes = match Aes128::new_from_slice(key) {
-            Ok(aes) => Aes::Short(Box::new(aes)),
-            Err(_) => Aes::Long(Box::new(Aes256::new(key.into()))),
-        };
-        Self { aes, mac: hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, mac_key.as_ref()) }
+impl<K> Records<K> {
+    fn new(
+        cbc: fn(UnboundCipherKey) -> Result<K, Unspecified>,
+        mac_key: &AeadKey,
+        key: &[u8],
+    ) -> Self {
+        let algorithm = if key.len() == 16 { &AES_128 } else { &AES_256 };
+        let aes = UnboundCipherKey::new(algorithm, key).and_then(cbc);
+        Self {
+            aes: aes.expect("the key block has keys of 16 or 32 bytes"),
+            mac: hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, mac_key.as_ref()),
+        }
     }
 }
 
-/// The block that begins at `at`, and the one before it.
-fn chained(record: &mut [u8], at: usize) -> (&mut Block, &[u8]) {
-    let (before, block) = record[at - BLOCK_BYTES..at + BLOCK_BYTES].split_at_mut(BLOCK_BYTES);
-    (block.into(), before)
+/// The length of the record for a text. Padding takes at least one byte.
+fn record_bytes(text_bytes: usize) -> usize {
+    BLOCK_BYTES + (text_bytes + MAC_BYTES + 1).next_multiple_of(BLOCK_BYTES)
 }
 
-fn xor(block: &mut Block, other: &[u8]) {
-    block.iter_mut().zip(other).for_each(|(byte, other)| *byte ^= other);
-}
-
-impl MessageEncrypter for Records {
+impl MessageEncrypter for Records<EncryptingKey> {
     fn encrypt(
         &mut self,
         message: OutboundPlainMessage<'_>,
@@ -131,22 +127,16 @@ impl MessageEncrypter for Records {
     ) -> Result<OutboundOpaqueMessage, Error> {
         let text = message.payload.to_vec();
         let mut record = vec![0; BLOCK_BYTES];
-        SystemRandom::new().fill(&mut record).map_err(|_| Error::FailedToGetRandomBytes)?;
         let header = make_tls12_aad(sequence, message.typ, message.version, text.len());
         record.extend(
             [&text, hmac::sign(&self.mac, &[&header[..], &text].concat()).as_ref()].concat(),
         );
-        let length = self.encrypted_payload_len(text.len());
+        let length = record_bytes(text.len());
         record.resize(length, (length - record.len() - 1) as u8);
 
-        for at in (BLOCK_BYTES..length).step_by(BLOCK_BYTES) {
-            let (block, before) = chained(&mut record, at);
-            xor(block, before);
-            match &self.aes {
-                Aes::Short(aes) => aes.encrypt_block(block),
-                Aes::Long(aes) => aes.encrypt_block(block),
-            }
-        }
+        let (iv, blocks) = record.split_at_mut(BLOCK_BYTES);
+        let context = self.aes.encrypt(blocks).map_err(|_| Error::EncryptError)?;
+        iv.copy_from_slice((&context).try_into().map_err(|_| Error::EncryptError)?);
         Ok(OutboundOpaqueMessage::new(
             message.typ,
             message.version,
@@ -155,30 +145,24 @@ impl MessageEncrypter for Records {
     }
 
     fn encrypted_payload_len(&self, text_bytes: usize) -> usize {
-        BLOCK_BYTES + (text_bytes + MAC_BYTES + 1).next_multiple_of(BLOCK_BYTES)
+        record_bytes(text_bytes)
     }
 }
 
-impl MessageDecrypter for Records {
+impl MessageDecrypter for Records<DecryptingKey> {
     fn decrypt<'a>(
         &mut self,
         mut message: InboundOpaqueMessage<'a>,
         sequence: u64,
     ) -> Result<InboundPlainMessage<'a>, Error> {
         let length = message.payload.len();
-        if length < self.encrypted_payload_len(0) || !length.is_multiple_of(BLOCK_BYTES) {
+        if length < record_bytes(0) {
             return Err(Error::DecryptError);
         }
 
-        // From the end, since each block needs the one before it still encrypted.
-        for at in (BLOCK_BYTES..length).step_by(BLOCK_BYTES).rev() {
-            let (block, before) = chained(&mut message.payload, at);
-            match &self.aes {
-                Aes::Short(aes) => aes.decrypt_block(block),
-                Aes::Long(aes) => aes.decrypt_block(block),
-            }
-            xor(block, before);
-        }
+        let (iv, blocks) = message.payload.split_at_mut(BLOCK_BYTES);
+        let iv = iv[..].try_into().map_err(|_| Error::DecryptError)?;
+        self.aes.decrypt(blocks, DecryptionContext::Iv128(iv)).map_err(|_| Error::DecryptError)?;
 
         let overhead = BLOCK_BYTES + MAC_BYTES + usize::from(message.payload[length - 1]) + 1;
         let text_bytes = length.checked_sub(overhead).ok_or(Error::DecryptError)?;

@@ -20,7 +20,6 @@ use tokio::sync::Notify;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::PrivateKeyDer;
-use tokio_rustls::rustls::{ServerConfig, crypto};
 
 use crate::cluster::JSON;
 use crate::memory::call::Call;
@@ -53,11 +52,9 @@ impl WebhookServer {
     pub(super) async fn start(behavior: Behavior) -> Result<Self> {
         let pair = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
         let key = PrivateKeyDer::Pkcs8(pair.signing_key.serialize_der().into());
-        let config =
-            ServerConfig::builder_with_provider(Arc::new(crypto::aws_lc_rs::default_provider()))
-                .with_safe_default_protocol_versions()?
-                .with_no_client_auth()
-                .with_single_cert(vec![pair.cert.der().clone()], key)?;
+        let config = tls_provider::server_builder()
+            .with_no_client_auth()
+            .with_single_cert(vec![pair.cert.der().clone()], key)?;
         let tls = TlsAcceptor::from(Arc::new(config));
         let handler = Arc::new(Handler {
             tls,

@@ -4,9 +4,9 @@
 use api_kinds::core::config_map::CONFIG_MAP;
 use api_types::core::ConfigMap;
 use api_types::{MapOf, typed};
+use aws_lc_rs::hmac;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use aws_lc_rs::hmac;
 use serde::Serialize;
 
 use super::bootstrap_token::{BootstrapToken, PREFIX};
