@@ -21,7 +21,6 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/encoding/gzip"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
@@ -195,17 +194,16 @@ func write[Response any](ctx context.Context, c *Client, method string, request 
 		return nil, status.Error(codes.InvalidArgument, "a request id must be printable ASCII")
 	}
 	return call[Response](ctx, c, &invocation{
-		method: method, request: request, isWrite: true, id: cmp.Or(id, randomID()), isIDOptional: id == "", mayBeResend: id != "",
+		method: method, request: request, id: cmp.Or(id, randomID()), mayBeResend: id != "",
 	})
 }
 
 // invocation is a call, and how far its attempts got.
 type invocation struct {
-	method       string
-	request      any
-	isWrite      bool
-	id           string
-	isIDOptional bool
+	method  string
+	request any
+	// The request id of a write; empty for a read.
+	id string
 
 	wasSent      bool
 	mayBeApplied bool
@@ -254,26 +252,17 @@ func (c *Client) invoke(ctx context.Context, in *invocation, response any) error
 		var trailer metadata.MD
 		// gRPC names the peer only if it has opened a stream to it.
 		var master peer.Peer
-		options := []grpc.CallOption{grpc.Trailer(&trailer), grpc.Peer(&master)}
 		if in.id != "" {
 			attempt = metadata.AppendToOutgoingContext(attempt, "idempotency-key", in.id)
-			// Masters of earlier releases would ignore the id, but they refuse gzip.
-			options = append(options, grpc.UseCompressor(gzip.Name))
 		}
 		begun := time.Now()
 		attempt, end := context.WithTimeout(attempt, limit)
-		err = conn.Invoke(attempt, "/trireme.v1."+in.method, in.request, response, options...)
+		err = conn.Invoke(attempt, "/trireme.v1."+in.method, in.request, response, grpc.Trailer(&trailer), grpc.Peer(&master))
 		end()
 
 		code := status.Code(err)
 		wasSent := master.Addr != nil
 		in.wasSent = in.wasSent || wasSent
-		if code == codes.Unimplemented && in.id != "" && in.isIDOptional && !in.mayBeApplied {
-			// The cluster has masters of an earlier release.
-			in.id = ""
-			limit = c.config.Timeout
-			continue
-		}
 		if hasJustRenewed = !hasJustRenewed && c.renewIdentity(conn, err); hasJustRenewed {
 			continue
 		}
@@ -283,7 +272,7 @@ func (c *Client) invoke(ctx context.Context, in *invocation, response any) error
 			in.mayBeApplied = in.mayBeApplied && slices.Contains(inconclusive, code)
 			return err
 		}
-		in.mayBeApplied = in.mayBeApplied || in.isWrite && wasSent && !slices.Contains(trailer["trireme-applied"], "no")
+		in.mayBeApplied = in.mayBeApplied || in.id != "" && wasSent && !slices.Contains(trailer["trireme-applied"], "no")
 
 		switch {
 		case hasEnded(ctx):
@@ -309,9 +298,6 @@ func (c *Client) invoke(ctx context.Context, in *invocation, response any) error
 		}
 		if hasEnded(ctx) {
 			return contextError(ctx, err)
-		}
-		if in.id == "" && in.mayBeApplied {
-			return err
 		}
 	}
 }

@@ -24,8 +24,8 @@ var (
 	ErrLocked = errors.New("the lock is held")
 )
 
-// OutcomeUnknownError says that a write may have been applied; after any other error it was not. Unless RequestID is
-// empty, send it again WithRequestID to learn the outcome.
+// OutcomeUnknownError says that a write may have been applied; after any other error it was not. Send it again
+// WithRequestID to learn the outcome.
 type OutcomeUnknownError struct {
 	RequestID string
 	Err       error

@@ -56,7 +56,7 @@ func (s *Session) acquire(ctx context.Context, name string, value []byte, ifEmpt
 	request := &pb.TxnRequest{Compares: ifEmpty, Then: []*pb.Op{{Op: put}}}
 	var response *pb.TxnResponse
 	enqueue := func(ctx context.Context) (err error) {
-		response, err = call[pb.TxnResponse](ctx, s.client, &invocation{method: "Store/Txn", request: request, isWrite: true, id: id})
+		response, err = call[pb.TxnResponse](ctx, s.client, &invocation{method: "Store/Txn", request: request, id: id})
 		return err
 	}
 

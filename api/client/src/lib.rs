@@ -2,8 +2,7 @@
 //!
 //! It knows several masters, uses one of them, and fails over to the next. Reads, lists
 //! and watches continue at another master where they stopped, within the caller's deadline. Each
-//! write has a request id, and is retried with it. While a cluster has masters of an earlier
-//! release, a write is sent again only when it is known to have changed nothing.
+//! write has a request id, and is retried with it.
 //!
 //! Invariants:
 //! - no write is applied twice while the cluster remembers its id;

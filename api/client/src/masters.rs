@@ -263,7 +263,7 @@ impl Masters {
     /// Makes a call, at other masters too while that is safe and there is time.
     pub(crate) async fn call<M, T, F>(
         &self,
-        mut retry: RetryPolicy,
+        retry: RetryPolicy,
         message: M,
         send: impl Fn(Channel, Request<M>) -> F,
     ) -> Result<T, Error>
@@ -301,7 +301,7 @@ impl Masters {
             request.extensions_mut().insert(delivery.clone());
             request.set_timeout(left);
             if retry == RetryPolicy::WithId {
-                add_request_id(&mut request, id.clone());
+                request.metadata_mut().insert("idempotency-key", id.clone());
             }
 
             let mut status = match timeout(left.min(limit), send(channel, request)).await {
@@ -342,14 +342,6 @@ impl Masters {
                     retry == RetryPolicy::WithId && !was_not_applied(&status);
             } else if attempts.may_be_applied && is_inconclusive(&status) {
                 return Err(attempts.error(status, self));
-            } else if retry == RetryPolicy::WithId
-                && status.code() == Code::Unimplemented
-                && self.request_id.is_none()
-            {
-                // A master of an earlier release has refused the request id.
-                retry = RetryPolicy::IfNotApplied;
-                limit = Duration::MAX;
-                continue;
             }
 
             let status = repeatable(retry, status)?;
@@ -363,14 +355,6 @@ impl Masters {
             tokio::time::sleep(pause).await;
         }
     }
-}
-
-fn add_request_id<M>(request: &mut Request<M>, id: AsciiMetadataValue) {
-    let metadata = request.metadata_mut();
-    metadata.insert("idempotency-key", id);
-    // Masters of earlier releases would ignore the id, but they refuse gzip. A message need not use
-    // the encoding.
-    metadata.insert("grpc-encoding", AsciiMetadataValue::from_static("gzip"));
 }
 
 /// The status of an attempt that timed out. Its source marks it as the transport's.
@@ -557,15 +541,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_write_keeps_its_id_and_drops_it_only_when_that_is_safe() {
+    async fn every_attempt_of_a_write_has_the_same_id() {
         let masters = vec!["127.0.0.1:1".to_owned()];
         let client =
             Client::new(&Options { masters, tls: None, deadline: Duration::from_secs(60) })
                 .unwrap();
         for (failures, expected, is_unknown) in [
             (&[Code::Unavailable, Code::DeadlineExceeded][..], &[true, true, true][..], false),
-            (&[Code::Unimplemented], &[true, false], false),
-            (&[Code::Unimplemented, Code::Unavailable], &[true, false], true),
+            (&[Code::Unimplemented], &[true], false),
             (&[Code::Unavailable, Code::Unimplemented], &[true, true], true),
         ] {
             let ids = std::cell::RefCell::new(Vec::new());

@@ -40,8 +40,6 @@ class Client(Connection):
     try:
         client.put("greeting", "hello", timeout=5)
     except trireme.OutcomeUnknown as error:
-        if error.request_id is None:
-            raise
         client.put("greeting", "hello", request_id=error.request_id)
     """
 

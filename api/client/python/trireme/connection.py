@@ -109,7 +109,7 @@ class Delivery:
             if self._rejected_certificates >= self._masters:
                 raise UntrustedServer(f"check the CA and the server's name: {error.details()}") from error
 
-    def give_up(self, request_id: str | None) -> NoReturn:
+    def give_up(self, request_id: str) -> NoReturn:
         error = self._sent_error
         if error is None:
             raise NotSent(f"no master could be reached: {self._connect_failure}")
@@ -169,12 +169,12 @@ class Connection:
             raise TimedOut("the timeout passed before the call")
 
         is_write = method.partition("/")[2] in WRITES
-        key = (request_id or uuid.uuid4().hex) if is_write else None
+        key = (request_id or uuid.uuid4().hex) if is_write else ""
         deadline = time.monotonic() + timeout
         limit = min(SILENCE_SECONDS, timeout / LEASE_ATTEMPTS) if method in LEASE_CALLS else ATTEMPT_SECONDS
         delivery = Delivery(len(self._config.masters), is_write)
         timeouts = 0
-        while (begun := time.monotonic()) < deadline and (key or not delivery.may_be_applied):
+        while (begun := time.monotonic()) < deadline:
             channel = self._channel
             try:
                 response, failure = self._attempt(channel, method, request, delivery, key, min(limit, deadline - begun))
@@ -189,13 +189,9 @@ class Connection:
                 continue
             if delivery.may_be_applied and failure.code() in INCONCLUSIVE and not is_transient(failure):
                 raise OutcomeUnknown(failure.details(), key) from failure
-            if failure.code() == Code.UNIMPLEMENTED and key and not request_id:
-                # The cluster has masters of an earlier release.
-                key = None
-                limit = timeout
-            elif not is_transient(failure):
+            if not is_transient(failure):
                 raise failure
-            elif time.monotonic() >= deadline:
+            if time.monotonic() >= deadline:
                 self._note_silence(channel, begun)
             elif failure.code() == Code.DEADLINE_EXCEEDED and time.monotonic() - begun >= limit / 2:
                 # This attempt has waited, so the next needs no pause.
@@ -254,15 +250,13 @@ class Connection:
         metadata = [("idempotency-key", key)] if key else []
         if token := self._config.token:
             metadata.append(("authorization", f"Bearer {token.read_text().strip() if isinstance(token, Path) else token}"))
-        # Masters of earlier releases would ignore the id, but they refuse gzip.
-        compression = grpc.Compression.Gzip if key else None
         try:
             begun = time.monotonic()
             route = channel.route(timeout)
             timeout = None if timeout is None else begun + timeout - time.monotonic()
             stub = route.unary_stream if is_streaming(descriptor) else route.unary_unary
             send = stub(f"/trireme.v1.{method}", encode, decode)
-            return send(request, timeout=timeout, metadata=metadata, compression=compression, credentials=delivery.begin_attempt())
+            return send(request, timeout=timeout, metadata=metadata, credentials=delivery.begin_attempt())
         except ValueError:
             if self._is_closed:
                 raise Cancelled("the client is closed") from None

@@ -7,9 +7,9 @@ import grpc
 
 
 class OutcomeUnknown(Exception):
-    """A write may have been applied. Unless `request_id` is None, send it again with that id to learn the outcome."""
+    """A write may have been applied. Send it again with `request_id` to learn the outcome."""
 
-    def __init__(self, details: str, request_id: str | None) -> None:
+    def __init__(self, details: str, request_id: str) -> None:
         super().__init__(f"the write may have been applied: {details}")
         self.request_id = request_id
         self._details = details
