@@ -4,9 +4,12 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::SystemTime;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use api_json::Value;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use trireme_install::{ETC, MASTER_UNIT, NODE_UNIT};
 
 use super::findings::Findings;
@@ -22,8 +25,17 @@ const COMMANDS: [(&str, &[&str]); 6] = [
 ];
 
 pub fn write(path: &Path, findings: &Findings, reports: &[(&str, Value)]) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let add = |name: &str, text: &str| fs::write(directory.path().join(name), text);
+    let now_s = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    let mut add = |name: &str, text: &str| {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o644);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(now_s);
+        archive.append_data(&mut header, name, text.as_bytes())
+    };
 
     add("findings.txt", &format!("trireme {}\n{findings}", env!("CARGO_PKG_VERSION")))?;
     for (name, report) in reports {
@@ -41,15 +53,8 @@ pub fn write(path: &Path, findings: &Findings, reports: &[(&str, Value)]) -> Res
         }
     }
 
-    let archive = Command::new("tar")
-        .arg("-cz")
-        .arg("-C")
-        .arg(directory.path())
-        .arg(".")
-        .output()
-        .context("running tar")?;
-    ensure!(archive.status.success(), "tar failed: {}", String::from_utf8_lossy(&archive.stderr));
-    fs::write(path, archive.stdout).with_context(|| format!("writing {}", path.display()))
+    let bytes = archive.into_inner()?.finish()?;
+    fs::write(path, bytes).with_context(|| format!("writing {}", path.display()))
 }
 
 /// Settings without tokens, and without URLs that have a login or a query. Comments are gone with

@@ -5,66 +5,33 @@
 //! and in OCI's.
 
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind, Read};
+use std::io::Read;
 
 use anyhow::{Context, Result};
 use api_json::Value;
 
-use super::pause::BLOCK;
 use crate::host::files;
 
 /// A larger file is a layer. Registries limit manifests and configurations to this size.
 const CONFIG_MAX_BYTES: u64 = 4 << 20;
-/// The place of the size in a tar header.
-const SIZE: std::ops::Range<usize> = 124..136;
-/// The place of the type in a tar header.
-const TYPE: usize = 156;
 
 /// Reads a tar stream. Blocks.
-pub fn read(mut archive: impl Read) -> Result<BTreeSet<String>> {
+pub fn read(archive: impl Read) -> Result<BTreeSet<String>> {
     let mut ids = BTreeSet::new();
-    // The size of a file above 8 GiB is in a PAX header before it.
-    let mut pax_size = None;
-    loop {
-        let mut header = [0; BLOCK];
-        match archive.read_exact(&mut header) {
-            Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(ids),
-            outcome => outcome?,
+    for entry in tar::Archive::new(archive).entries()? {
+        let mut entry = entry.context("it is not a tar archive")?;
+        if entry.size() > CONFIG_MAX_BYTES {
+            continue;
         }
-        if header == [0; BLOCK] {
-            return Ok(ids);
-        }
-        let size = pax_size
-            .take()
-            .or_else(|| parse_size(&header[SIZE]))
-            .context("it is not a tar archive")?;
 
-        let mut entry =
-            archive.by_ref().take(size.checked_next_multiple_of(BLOCK as u64).unwrap_or(size));
         let mut content = Vec::new();
-        if size <= CONFIG_MAX_BYTES {
-            entry.by_ref().take(size).read_to_end(&mut content)?;
-        }
-        io::copy(&mut entry, &mut io::sink())?;
-
-        if header[TYPE] == b'x' {
-            pax_size = String::from_utf8_lossy(&content)
-                .lines()
-                .find_map(|line| line.split_once(" size=")?.1.parse().ok());
-        } else if api_json::from_slice::<Value>(&content)
-            .is_ok_and(|config| config.get("rootfs").is_some())
-        {
+        entry.read_to_end(&mut content)?;
+        let config = api_json::from_slice::<Value>(&content);
+        if config.is_ok_and(|config| config.get("rootfs").is_some()) {
             ids.insert(format!("sha256:{}", files::digest(&content)));
         }
     }
-}
-
-/// Octal text, or GNU's binary number.
-fn parse_size(field: &[u8]) -> Option<u64> {
-    if field[0] == 0x80 {
-        return Some(u64::from_be_bytes(*field.last_chunk()?));
-    }
-    u64::from_str_radix(str::from_utf8(field).ok()?.trim_matches([' ', '\0']), 8).ok()
+    Ok(ids)
 }
 
 #[cfg(test)]
@@ -72,7 +39,16 @@ mod tests {
     use super::*;
     use crate::containerd::pause::tar;
 
+    /// The unit of the tar format.
+    const BLOCK: usize = 512;
     const CONFIG: &[u8] = br#"{"rootfs": {"type": "layers"}}"#;
+
+    fn change_header(header: &mut [u8], change: impl FnOnce(&mut tar::Header)) {
+        let mut changed = tar::Header::from_byte_slice(&header[..BLOCK]).clone();
+        change(&mut changed);
+        changed.set_cksum();
+        header[..BLOCK].copy_from_slice(changed.as_bytes());
+    }
 
     #[test]
     fn configurations_are_found_behind_layers_of_any_size() {
@@ -83,13 +59,15 @@ mod tests {
             assert_eq!(read(&archive[..]).unwrap(), expected, "{bytes}");
         }
 
+        // The size of a file above 8 GiB is GNU's binary number, or is in a PAX header before it.
         let mut gnu = tar(&[("layer", &[7; 513]), ("config", CONFIG)]);
-        gnu[SIZE].copy_from_slice(&[0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 1]);
+        let size = [0x80, 0, 0, 0, 0, 0, 0, 0, 0, 0, 2, 1];
+        change_header(&mut gnu, |header| header.as_old_mut().size = size);
         assert_eq!(read(&gnu[..]).unwrap(), expected);
 
         let mut pax = tar(&[("pax", b"12 size=513\n"), ("layer", &[7; 513]), ("config", CONFIG)]);
-        pax[TYPE] = b'x';
-        pax[2 * BLOCK..][SIZE].fill(b'0');
+        change_header(&mut pax, |header| header.set_entry_type(tar::EntryType::XHeader));
+        change_header(&mut pax[2 * BLOCK..], |header| header.set_size(0));
         assert_eq!(read(&pax[..]).unwrap(), expected);
     }
 

@@ -8,8 +8,6 @@ use crate::host::{files, machine};
 pub const IMAGE: &str = "localhost/trireme/pause:1";
 
 const PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/pause"));
-/// The unit of the tar format.
-pub const BLOCK: usize = 512;
 
 /// The image, as `docker save` would write it.
 pub fn archive() -> Vec<u8> {
@@ -28,18 +26,17 @@ pub fn archive() -> Vec<u8> {
     ])
 }
 
+/// An archive of executable files that root owns. Its bytes do not depend on the time.
 pub fn tar(files: &[(&str, &[u8])]) -> Vec<u8> {
-    let mut archive = Vec::new();
+    let mut archive = tar::Builder::new(Vec::new());
     for (name, content) in files {
-        // Name, mode, user, group, size and time. The checksum follows, and counts as eight spaces.
-        let header =
-            format!("{name:\0<100}0000755 0000000 0000000 {:011o} 00000000000 ", content.len());
-        let checksum: u32 = header.bytes().chain([b' '; 8]).map(u32::from).sum();
-        for part in [format!("{header}{checksum:07o}").as_bytes(), content] {
-            archive.extend_from_slice(part);
-            archive.resize(archive.len().next_multiple_of(BLOCK), 0);
-        }
+        let mut header = tar::Header::new_ustar();
+        header.set_size(content.len() as u64);
+        header.set_mode(0o755);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(0);
+        archive.append_data(&mut header, name, *content).expect("a relative name");
     }
-    archive.extend([0; 2 * BLOCK]);
-    archive
+    archive.into_inner().expect("writing to memory")
 }
