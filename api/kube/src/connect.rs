@@ -79,9 +79,9 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Probes the master while a request waits, and returns when it is not ready. A master of an
-    /// earlier release that has no quorum answers pings, holds requests for a minute, and keeps its
-    /// watches open.
+    /// Probes the master while a request waits, and returns when it is not ready. A master that
+    /// has lost its quorum still answers pings, and holds requests for a while before it refuses
+    /// them.
     pub(super) async fn found_unready(&self) {
         loop {
             tokio::time::sleep(PROBE_INTERVAL).await;

@@ -395,7 +395,9 @@ impl Client {
     ) -> Result<Request<Full<Bytes>>, Error> {
         let mut request = Request::builder();
         if let Some(token) = &self.inner.token {
-            request = request.header(http::header::AUTHORIZATION, format!("Bearer {token}"));
+            // As bytes, because a value from text must be ASCII.
+            let bearer = format!("Bearer {token}").into_bytes();
+            request = request.header(http::header::AUTHORIZATION, bearer);
         }
         if let Some(agent) = self.inner.user_agent {
             request = request.header(http::header::USER_AGENT, agent);

@@ -17,12 +17,12 @@ const OUTAGE_MIN: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LineageReport {
-    /// The id of the lineage; `None` if the master or its leader runs a release without lineages.
+    /// The id of the lineage; `None` from a follower whose leader has not stored one yet.
     pub id: Option<String>,
     /// The clusters that it was restored or recovered from, its parent first.
     pub ancestors: Vec<String>,
     /// Whether it began empty, and so replaces no cluster. A restored one may know no ancestors
-    /// either. False up to 0.4.0.
+    /// either.
     pub founded: bool,
     /// Whether this master serves.
     pub ready: bool,
@@ -121,7 +121,7 @@ mod tests {
             ("a leftover master at the first start", &[], "a", false, 0, Use),
             ("its own", &["a"], "a", true, 0, Use),
             ("its own without a quorum", &["a"], "a", false, 99, Use),
-            ("an earlier release", &["ba"], "", true, 0, Use),
+            ("a master without a lineage", &["ba"], "", true, 0, Use),
             ("a drill", &["a"], "ba", true, 0, Stay),
             ("a drill during an election", &["a"], "ba", true, 9, Stay),
             ("a restore", &["a"], "ba", true, 10, Adopt),

@@ -183,7 +183,7 @@ fn other_cluster(endpoint: &str) -> Error {
     Error::Broken(format!("{endpoint} belongs to another cluster"))
 }
 
-/// The master's report; `None` from an earlier release or a kube-apiserver, which refuse the path.
+/// The master's report; `None` from a kube-apiserver, which refuses the path.
 async fn fetch_report(connection: &Connection) -> Result<Option<LineageReport>, Error> {
     match send(connection, Method::GET, Bytes::new()).await? {
         (StatusCode::OK, body) => {

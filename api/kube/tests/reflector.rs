@@ -324,14 +324,14 @@ fn node_client(masters: &[&Master]) -> Client {
 }
 
 #[tokio::test]
-async fn a_node_tells_an_ancestor_and_uses_an_earlier_release() {
+async fn a_node_tells_an_ancestor_and_uses_a_kube_apiserver() {
     let mut ancestor = Master::start().await;
-    let mut earlier = Master::start().await;
-    let mut reflector = Reflector::new(&node_client(&[&ancestor, &earlier]), PODS);
+    let mut apiserver = Master::start().await;
+    let mut reflector = Reflector::new(&node_client(&[&ancestor, &apiserver]), PODS);
     ancestor.lineage("a").await;
     ancestor.answer(lineage::PATH, 200).await;
-    earlier.answer(lineage::PATH, 403).await;
-    earlier.list("5", &[]).await;
+    apiserver.answer(lineage::PATH, 403).await;
+    apiserver.list("5", &[]).await;
     assert_eq!(next(&mut reflector).await, Change::Replaced(Vec::new()));
     assert!(ancestor.calls.is_empty());
 }

@@ -39,8 +39,8 @@ pub(super) async fn serve(
     let is_page = matches!(*request.method(), Method::GET | Method::HEAD)
         && !request.headers().contains_key(header::UPGRADE);
     if route.below.is_empty() && is_page {
-        // Relative links need the slash.
-        let location = forward::target(&format!("{base}/"), query);
+        // Relative links need the slash. The query may have bytes outside ASCII.
+        let location = forward::target(&format!("{base}/"), query).into_bytes();
         return Ok((StatusCode::MOVED_PERMANENTLY, [(header::LOCATION, location)]).into_response());
     }
 

@@ -308,8 +308,9 @@ impl Endpoint {
             .headers_mut()
             .insert(header::HOST, HeaderValue::try_from(authority).map_err(http::Error::from)?);
         if let Some(authorization) = authorization {
+            // As bytes, because a value from text must be ASCII, and a token need not be.
             let mut authorization =
-                HeaderValue::try_from(authorization).map_err(http::Error::from)?;
+                HeaderValue::from_bytes(authorization.as_bytes()).map_err(http::Error::from)?;
             authorization.set_sensitive(true);
             request.headers_mut().insert(header::AUTHORIZATION, authorization);
         }

@@ -111,6 +111,7 @@ mod tests {
         for (metadata, spec) in [
             (json!({"name": "a"}), json!({})),
             (json!({"name": "a"}), json!({"nodeName": ""})),
+            (json!({"name": "a"}), json!({"a": {"$serde_json::private::RawValue": "x"}})),
             (
                 json!({"name": "a", "managedFields": managers, "uid": "u"}),
                 json!({"a\"": "\u{e9}}", "nodeName": "", "b": [1]}),

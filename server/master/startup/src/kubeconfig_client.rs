@@ -91,7 +91,7 @@ impl KubeconfigClient {
                 .header(header::ACCEPT, "application/json")
                 .header(header::USER_AGENT, "trireme-import");
             if let Some(authorization) = credentials.authorization {
-                request = request.header(header::AUTHORIZATION, authorization);
+                request = request.header(header::AUTHORIZATION, authorization.as_bytes());
             }
 
             let response = self.dialer.send(peer, request.body(Body::empty())?).await?;

@@ -142,7 +142,7 @@ where
 
 fn http_server(calls: CallExecutor, streams_max: u32) -> Builder<CallExecutor> {
     // h2 remembers twice as many reset streams as its limit allows open ones, so the largest limit
-    // would let a client fill the memory. Without a limit it remembers 8,192.
+    // would be no bound. Without a limit it remembers 8,192.
     let streams_limit = (streams_max != u32::MAX).then_some(streams_max);
 
     let mut builder = Builder::new(calls);
@@ -164,4 +164,45 @@ fn http_server(calls: CallExecutor, streams_max: u32) -> Builder<CallExecutor> {
         .header_read_timeout(SILENCE_MAX)
         .max_buf_size(HEADERS_MAX as usize);
     builder
+}
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    use super::*;
+
+    /// SETTINGS_MAX_CONCURRENT_STREAMS in the server's first frame (RFC 9113, 6.5).
+    async fn announced_limit(streams_max: u32) -> Option<u32> {
+        let (mut client, socket) = tokio::io::duplex(1 << 10);
+        let service = hyper::service::service_fn(|_| async {
+            Ok::<_, Infallible>(http::Response::new(String::new()))
+        });
+        let builder = http_server(CallExecutor::default(), streams_max);
+        let settings = async {
+            client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
+            let mut head = [0; 9];
+            client.read_exact(&mut head).await.unwrap();
+            assert_eq!(head[3], 4, "the type of a SETTINGS frame");
+            let mut settings = vec![0; head[2].into()];
+            client.read_exact(&mut settings).await.unwrap();
+            settings
+        };
+        let settings = tokio::select! {
+            settings = settings => settings,
+            end = builder.serve_connection(TokioIo::new(socket), service) => panic!("{end:?}"),
+        };
+        let limit = settings.chunks(6).find_map(|setting| setting.strip_prefix(&[0, 3]))?;
+        Some(u32::from_be_bytes(limit.try_into().unwrap()))
+    }
+
+    /// h2 has a fixed bound on the resets that it remembers only while it announces no limit.
+    #[tokio::test]
+    async fn only_a_configured_limit_of_streams_is_announced() {
+        let default = trireme_etcd_api::Settings::default().streams_max;
+        assert_eq!(announced_limit(default).await, None);
+        assert_eq!(announced_limit(100).await, Some(100));
+    }
 }

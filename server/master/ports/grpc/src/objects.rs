@@ -315,3 +315,19 @@ fn object(json: Bytes) -> Result<v1::Object, Status> {
         warnings: Vec::new(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_and_events_pass_on_objects_with_any_key() {
+        let object = r#"{"metadata":{},"data":{"$serde_json::private::RawValue":"x"}}"#;
+
+        let list = Bytes::from(format!(r#"{{"metadata":{{}},"items":[{object}]}}"#));
+        assert_eq!(parse::<List<'_>>(&list).unwrap().items[0].get(), object);
+
+        let line = Bytes::from(format!(r#"{{"type":"ADDED","object":{object}}}"#));
+        assert_eq!(event(&line).unwrap().object.unwrap().json, object);
+    }
+}

@@ -45,7 +45,8 @@ pub fn serve(root: &Path, path: &str) -> Result<Response, Refusal> {
     } else if path.ends_with('/') {
         Ok(([(header::CONTENT_TYPE, "text/html; charset=utf-8")], listing(&opened)).into_response())
     } else {
-        let location = format!("{}/", path.rsplit('/').next().unwrap_or_default());
+        // As bytes, because a header from text must be ASCII.
+        let location = format!("{}/", path.rsplit('/').next().unwrap_or_default()).into_bytes();
         Ok((StatusCode::MOVED_PERMANENTLY, [(header::LOCATION, location)]).into_response())
     }
 }
@@ -97,6 +98,7 @@ mod tests {
         let (root, outside) = (machine.path().join("log"), machine.path().join("outside"));
         fs::create_dir_all(root.join("pods")).unwrap();
         fs::write(root.join("pods/<a>.log"), "line").unwrap();
+        fs::create_dir(root.join("é")).unwrap();
         fs::write(&outside, "private").unwrap();
         symlink(root.join("pods/<a>.log"), root.join("in")).unwrap();
         symlink(outside, root.join("out")).unwrap();
@@ -107,6 +109,7 @@ mod tests {
             ("/logs/", 200, r#"<a href="pods/">pods/</a>"#),
             ("/logs/pods/", 200, r#"<a href="%3Ca%3E.log">&lt;a&gt;.log</a>"#),
             ("/logs", 301, ""),
+            ("/logs/é", 301, ""),
             ("/logs/missing", 404, "not found"),
             ("/logs/magic/in", 404, "not found"),
             ("/logs/out", 404, "not found"),
