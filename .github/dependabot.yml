@@ -9,6 +9,9 @@ updates:
         update-types: [minor, patch]
         # Consensus and storage get pull requests of their own.
         exclude-patterns: ["openraft*", "*rocksdb*"]
+    ignore:
+      # Held: docs/decisions/project/libraries.md.
+      - dependency-name: idna_adapter
   - package-ecosystem: gomod
     directories: [/deploy/pinned-runtime/containerd, /deploy/pinned-runtime/runc]
     schedule:

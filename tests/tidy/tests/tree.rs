@@ -61,6 +61,26 @@ fn the_product_names_the_curve_of_new_keys() {
     }
 }
 
+/// rustls' default groups cost clients without ML-KEM a round trip.
+#[test]
+fn the_product_makes_its_tls_provider_in_one_place() {
+    let makes_provider = |path: &std::path::PathBuf| {
+        let is_product = ["api", "raft", "server"].iter().any(|top| path.starts_with(top));
+        let text = || fs::read_to_string(tests_tidy::root().join(path)).unwrap_or_default();
+        is_product && text().contains("default_provider")
+    };
+    let makers: Vec<_> = tests_tidy::tracked_files().into_iter().filter(makes_provider).collect();
+    assert_eq!(makers, [std::path::Path::new("raft/tls/src/lib.rs")]);
+}
+
+/// The image is built from what `.dockerignore` lets through.
+#[test]
+fn docker_builds_with_the_settings_of_aws_lc() {
+    let read = |path| fs::read_to_string(tests_tidy::root().join(path)).expect(path);
+    assert!(read(".cargo/config.toml").contains("AWS_LC_SYS_NO_JITTER_ENTROPY = \"1\""));
+    assert!(read(".dockerignore").lines().any(|line| line == "!.cargo/config.toml"));
+}
+
 /// A plain `cargo update` would bring back what the page rejects.
 #[test]
 fn the_lock_file_has_the_versions_that_are_held() {
