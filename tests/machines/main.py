@@ -17,6 +17,7 @@ import conformance
 import footprint
 import images
 import migration
+import recorder
 import results
 import runtimes
 import unittests
@@ -46,6 +47,8 @@ def arguments():
     test.add_argument("--jobs", type=int, default=3, help="how many classes of tests run at a time")
     lifecycle = verbs.add_parser("lifecycle", help="run the long tests: upgrade, CA rotation, package, faults, volumes")
     lifecycle.add_argument("names", nargs="*", help="parts of the names of files, classes or tests")
+    record = verbs.add_parser("record", help="record what the binary in TRIREME_BIN stores, as the fixtures of a release")
+    record.add_argument("version", help="names their directory in tests/machines/fixtures")
     year = verbs.add_parser("application", help="take a web application with a database through a year's events, under traffic")
     year.add_argument("--seed", type=int, default=0, help="decides the order of the events, and their machines")
     year.add_argument("events", nargs="*", help=f"only these, in this order; of {', '.join(application.EVENTS)}")
@@ -100,6 +103,8 @@ def main():
         case "lifecycle":
             os.environ["PYTHONPATH"] = str(TREE / "tests/machines")
             sys.exit(0 if unittests.run(TREE / "tests/machines/lifecycle", args.names, jobs=1) else 1)
+        case "record":
+            recorder.main(args.version)
         case "application":
             application.main(args.seed, args.events)
         case "vm":
