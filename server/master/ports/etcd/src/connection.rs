@@ -178,7 +178,7 @@ mod tests {
     async fn announced_limit(streams_max: u32) -> Option<u32> {
         let (mut client, socket) = tokio::io::duplex(1 << 10);
         let service = hyper::service::service_fn(|_| async {
-            Ok::<_, Infallible>(http::Response::new(String::new()))
+            Ok::<_, Infallible>(Response::new(String::new()))
         });
         let builder = http_server(CallExecutor::default(), streams_max);
         let settings = async {
