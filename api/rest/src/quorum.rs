@@ -206,8 +206,4 @@ impl Store for FailFastStore {
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
         self.store.history_table()
     }
-
-    fn expire_history(&self, through: Revision, time_ms: i64) {
-        self.store.expire_history(through, time_ms);
-    }
 }

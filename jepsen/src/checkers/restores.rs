@@ -74,8 +74,8 @@ fn check_point(record: &RoundRecord, lists: &[&Op], restore: &Op, found: &Value)
     };
     let reached = revision(restore);
     let was_refused = found["refused"] == true;
-    // A compaction, or a leader of an earlier release, may leave a gap.
-    let has_gap = was_refused && has_fault(&["compact", "upgrade"]);
+    // A compaction may leave a gap.
+    let has_gap = was_refused && has_fault(&["compact"]);
 
     let is_right = match restore.f {
         "uncovered" => was_refused,

@@ -473,8 +473,8 @@ impl Cluster {
         bail!("no master leads after {limit:?}")
     }
 
-    /// Waits until the leader reports that the cluster works at level 1, as the previous build
-    /// does; false when it does not within `limit`.
+    /// Waits until the leader reports that the cluster works at the level of the previous
+    /// build; false when it does not within `limit`.
     pub async fn wait_lowest_level(&self, limit: Duration) -> bool {
         let begun = Instant::now();
         let mut tick = tokio::time::interval(Duration::from_millis(50));
@@ -482,7 +482,8 @@ impl Cluster {
             tick.tick().await;
             let Ok(leader) = self.leader(STATUS_LIMIT).await else { continue };
             let status = self.status(leader).await.unwrap_or_default();
-            if status["leads"] == true && status["clusterLevel"] == 1 {
+            if status["leads"] == true && status["clusterLevel"] == tests_e2e::build::PREVIOUS_LEVEL
+            {
                 return true;
             }
         }

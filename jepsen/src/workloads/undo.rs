@@ -196,13 +196,6 @@ impl Client {
             attempts += 1;
         }
 
-        // A repeated undo knows its own work by the client's name, which is not recorded below
-        // feature level 7.
-        let is_nameless = |change: &Value| change["operation"] == "create" && change["user"] == "";
-        if attempts > 1 && self.changes().await?.iter().any(is_nameless) {
-            return None;
-        }
-
         let mut calm_since = None;
         loop {
             let now = self.round.recorder.now();

@@ -25,7 +25,7 @@ impl Ballot {
 /// The end of a log, ordered as Raft orders the logs of candidates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
-    /// The leader that wrote the last entry. Releases up to 0.3.0 report zero.
+    /// The leader that wrote the last entry. Zero in a member list that 0.3.0 has stored.
     pub leader: Ballot,
     /// The number of entries.
     pub entries: u64,
@@ -112,7 +112,7 @@ pub enum Reply<A> {
 /// What a member says of itself, and of the process that asks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PeerReport<A> {
-    /// Its member id. The first releases do not say.
+    /// Its member id, if it has one.
     pub id: Option<MemberId>,
     /// Whether it knows of a committed membership.
     pub is_formed: bool,

@@ -201,7 +201,7 @@ impl<A: Clone + Default + Ord> MembershipCheck<A> {
     }
 
     /// The only voter has committed every change of its cluster, so it knows every id. A cluster
-    /// that has replaced it has forgotten its birth, and one of an earlier release has no lineage.
+    /// that has replaced it has forgotten its birth, and data of 0.3.0 and earlier have no lineage.
     ///
     /// Prevents: A's whole machine is copied while A is alone. B and C join. The copy is put back.
     /// A serves beside them forever.

@@ -61,8 +61,8 @@ pub struct NodeConfig {
     pub limits: Limits,
     pub scrub: Scrub,
     pub autopilot: Autopilot,
-    /// The feature level of this member: [`FEATURE_LEVEL`](crate::FEATURE_LEVEL), or a lower one to
-    /// act like an earlier build.
+    /// The feature level of this member: [`FEATURE_LEVEL`](crate::FEATURE_LEVEL), or a lower one
+    /// before a downgrade.
     pub level: u32,
 }
 

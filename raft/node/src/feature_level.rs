@@ -1,39 +1,59 @@
-//! The cluster's feature level: the lowest level of its members, so that masters can be replaced
-//! one at a time.
+//! The cluster's feature level, and the gate that keeps masters of older releases out.
 //!
-//! The leader collects the members' levels in its consistency checks, and stores the cluster's in
-//! the replicated state. It also announces it in each check, because leaders of earlier releases do
-//! not update the stored one. The lower of the two counts.
+//! The cluster works at the lowest level of its members, so that masters can be replaced one at a
+//! time. The leader collects their levels in its consistency checks, and stores the cluster's in the
+//! replicated state. A stored level that is absent or below [`OLDEST_LEVEL`] counts as that level.
+//!
+//! That floor is safe only if no member is older than 0.6.0. The messages of 0.6.0 and of all
+//! releases before it lack a level, so they look alike. The gate therefore refuses them all, unless
+//! the cluster is at the level of 0.6.0 and nothing shows an older member. A new master among older
+//! ones is then only a silent member, and a majority of new ones is a quorum by Raft's own rules.
 
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
-pub use raft_state::{FEATURE_LEVEL, Feature};
+pub use raft_state::{FEATURE_LEVEL, Feature, OLDEST_LEVEL};
 use tokio::sync::watch;
+use tonic::Status;
 
-use crate::log::payload;
 use crate::state::applied::AppliedState;
-use crate::state::proposal;
-
-const FIRST: u32 = Feature::Plain as u32;
-
-/// A new cluster stores its level after a report of each member and a commit: enough for slow disks
-/// and distant members.
-const FIRST_LEVEL_WAIT: Duration = Duration::from_secs(3);
 
 /// The feature levels of this member and of its cluster.
 #[derive(Debug)]
 pub struct FeatureLevels {
     own: u32,
-    /// 0 until a leader has announced a level.
-    announced: AtomicU32,
-    applied: watch::Receiver<AppliedState>,
+    /// Absent until the log is replayed.
+    applied: OnceLock<watch::Receiver<AppliedState>>,
+    /// Whether a member may be older than the release before.
+    may_have_older_member: AtomicBool,
+    has_logged_refusal: AtomicBool,
+}
+
+impl Default for FeatureLevels {
+    fn default() -> Self {
+        Self::new(FEATURE_LEVEL)
+    }
 }
 
 impl FeatureLevels {
-    pub(crate) fn new(own: u32, applied: watch::Receiver<AppliedState>) -> Self {
-        Self { own: own.clamp(FIRST, FEATURE_LEVEL), announced: AtomicU32::new(0), applied }
+    pub(crate) fn new(own: u32) -> Self {
+        Self {
+            own: own.clamp(OLDEST_LEVEL, FEATURE_LEVEL),
+            applied: OnceLock::new(),
+            may_have_older_member: AtomicBool::new(false),
+            has_logged_refusal: AtomicBool::new(false),
+        }
+    }
+
+    /// Takes the state with which this member starts. Only this state can close the gate: a member
+    /// that joins passes through old levels while it applies the log.
+    pub(crate) fn open(&self, applied: watch::Receiver<AppliedState>) {
+        let AppliedState { index, feature_level, .. } = *applied.borrow();
+        if index > 0 {
+            self.observe(feature_level.unwrap_or_default());
+        }
+        let is_first = self.applied.set(applied).is_ok();
+        debug_assert!(is_first, "a member opens one state");
     }
 
     /// The level of this member.
@@ -41,74 +61,66 @@ impl FeatureLevels {
         self.own
     }
 
-    /// The level of the cluster. A new cluster has the first level until all members have reported
-    /// theirs.
+    /// The level of the cluster.
     pub fn cluster(&self) -> u32 {
-        self.known().unwrap_or(FIRST)
+        self.stored().unwrap_or_default().max(OLDEST_LEVEL)
     }
 
-    /// Whether all members can read this format.
+    fn stored(&self) -> Option<u32> {
+        self.applied.get()?.borrow().feature_level
+    }
+
+    /// Whether all members have this feature.
     pub fn allow(&self, feature: Feature) -> bool {
         self.cluster().min(self.own) >= feature as u32
     }
 
-    /// As [`Self::allow`], but first gives a new cluster some seconds to learn its level.
-    pub async fn allow_once_known(&self, feature: Feature) -> bool {
-        self.wait_until_known().await;
-        self.allow(feature)
-    }
-
-    /// Waits until the cluster's level is known, for some seconds at most.
-    pub async fn wait_until_known(&self) {
-        if self.known().is_none() {
-            let mut applied = self.applied.clone();
-            let stored = applied.wait_for(|applied| applied.feature_level.is_some());
-            let _ = tokio::time::timeout(FIRST_LEVEL_WAIT, stored).await;
+    /// Records a level that a member has reported, or that a leader has announced.
+    pub(crate) fn observe(&self, level: u32) {
+        if level < OLDEST_LEVEL {
+            self.may_have_older_member.store(true, Ordering::Relaxed);
+        } else if self.cluster() > OLDEST_LEVEL {
+            // The stored level closes the gate from here on, so that a downgrade can open it.
+            self.may_have_older_member.store(false, Ordering::Relaxed);
         }
     }
 
-    /// The lower of the stored and the announced level; `None` if there is neither.
-    pub(crate) fn known(&self) -> Option<u32> {
-        let stored = self.applied.borrow().feature_level;
-        match self.announced.load(Ordering::Relaxed) {
-            0 => stored,
-            announced => Some(announced.min(stored.unwrap_or(announced))),
+    /// The level that the leader must store, given the lowest that a member has reported. Any
+    /// report lowers the level. It rises once no member of the release before can be left: all have
+    /// reported, or the gate refuses the others.
+    pub(crate) fn to_store(&self, lowest_reported: u32, have_all_reported: bool) -> Option<u32> {
+        let lowest = lowest_reported.clamp(OLDEST_LEVEL, self.own);
+        let may_rise = have_all_reported || self.may_have_older_member.load(Ordering::Relaxed);
+        let is_due = if may_rise { self.stored() != Some(lowest) } else { lowest < self.cluster() };
+        is_due.then_some(lowest)
+    }
+
+    /// The gate: checks the level in a message of a peer.
+    pub(crate) fn check_peer(&self, level: u32) -> Result<(), Status> {
+        if level > 0 {
+            return Ok(());
         }
-    }
+        let reason = if self.may_have_older_member.load(Ordering::Relaxed) {
+            format!(
+                "this master does not run beside masters of 0.6.0 or earlier, because the cluster \
+                 is not known to have reached feature level {OLDEST_LEVEL}. Either go back, and \
+                 upgrade release by release, without a lower `level` setting. Or take a backup, \
+                 stop all masters, and start them on this release"
+            )
+        } else if self.cluster().min(self.own) > OLDEST_LEVEL {
+            format!(
+                "this master does not run beside masters of 0.6.0 or earlier, because the cluster \
+                 is at feature level {FEATURE_LEVEL}. Upgrade them. To go back to 0.6.0, first \
+                 start one master of this release with `level` set to {OLDEST_LEVEL}"
+            )
+        } else {
+            return Ok(());
+        };
 
-    /// The level above which this member sends no command. It does not wait for a raise to be
-    /// stored: the leader does.
-    pub(crate) fn announced_limit(&self) -> u32 {
-        self.known().unwrap_or(self.own).max(self.announced.load(Ordering::Relaxed))
-    }
-
-    /// Joins proposals into the payload of an entry that all members can read.
-    pub(crate) fn payload<'a>(&self, proposals: impl Iterator<Item = &'a Bytes>) -> Bytes {
-        let limit = self.known().unwrap_or(self.own);
-        let lowered: Vec<Bytes> =
-            proposals.map(|encoded| proposal::lower(encoded, limit)).collect();
-        payload::join(lowered.iter(), self.allow(Feature::CompressedEntries))
-    }
-
-    /// Records the lowest level that members have reported. It raises the cluster's only if all of
-    /// them have reported.
-    pub(crate) fn record(&self, lowest: u32, have_all_reported: bool) {
-        if have_all_reported || lowest == FIRST || lowest < self.cluster() {
-            self.announced.store(lowest, Ordering::Relaxed);
+        if !self.has_logged_refusal.swap(true, Ordering::Relaxed) {
+            tracing::error!("{reason}");
         }
-    }
-
-    /// Records what a leader announces. One that does not know the level announces the first.
-    pub(crate) fn follow(&self, level: u32, lowest_reported: u32) {
-        if level > FIRST {
-            self.record(level, true);
-        } else if lowest_reported > 0 {
-            self.record(lowest_reported, false);
-        } else if self.cluster() > Feature::AtomicObjects as u32 {
-            // Only releases up to that level omit the lowest report, so what this member knows is
-            // outdated.
-            self.record(FIRST, false);
-        }
+        Err(Status::failed_precondition(reason))
     }
 }
 
@@ -116,52 +128,63 @@ impl FeatureLevels {
 mod tests {
     use super::*;
 
+    fn open(
+        own: u32,
+        index: u64,
+        stored: Option<u32>,
+    ) -> (watch::Sender<AppliedState>, FeatureLevels) {
+        let state = AppliedState { index, feature_level: stored, ..AppliedState::default() };
+        let (sender, applied) = watch::channel(state);
+        let levels = FeatureLevels::new(own);
+        levels.open(applied);
+        (sender, levels)
+    }
+
+    fn accepts_old_peers(levels: &FeatureLevels) -> bool {
+        assert!(levels.check_peer(FEATURE_LEVEL).is_ok());
+        levels.check_peer(0).is_ok()
+    }
+
     #[test]
-    fn stored_level_holds_until_a_lower_one_is_announced() {
-        for (stored, announced, lowest_reported, expected) in [
-            (None, 1, 9, 1),
-            (None, 9, 9, 9),
-            (Some(9), 1, 9, 9),
-            (Some(9), 1, 5, 5),
-            (Some(9), 1, 1, 1),
-            (Some(9), 5, 0, 5),
-            (Some(9), 1, 0, 1),
-            (Some(5), 1, 0, 5),
-            (Some(5), 9, 9, 5),
+    fn the_opened_state_decides_level_and_gate() {
+        // The last column is what a leader stores while a member is silent.
+        for (what, own, index, stored, level, is_open, to_store) in [
+            ("empty", 13, 0, None, 12, true, None),
+            ("restored", 13, 5, None, 12, false, Some(13)),
+            ("of 0.5.0", 13, 5, Some(11), 12, false, Some(13)),
+            ("of 0.2.0, with a forgotten setting", 9, 5, Some(9), 12, false, Some(12)),
+            ("of 0.6.0", 13, 5, Some(12), 12, true, None),
+            ("upgraded", 13, 5, Some(13), 13, false, None),
+            ("before a downgrade", 12, 5, Some(13), 13, true, Some(12)),
         ] {
-            let (_sender, applied) =
-                watch::channel(AppliedState { feature_level: stored, ..AppliedState::default() });
-            let levels = FeatureLevels::new(FEATURE_LEVEL, applied);
-            levels.follow(announced, lowest_reported);
-            assert_eq!(levels.cluster(), expected, "{stored:?}, {announced}, {lowest_reported}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_new_cluster_waits_for_its_level() {
-        for (level, expected) in [(FEATURE_LEVEL, true), (FIRST, false)] {
-            let (sender, applied) = watch::channel(AppliedState::default());
-            let levels = FeatureLevels::new(FEATURE_LEVEL, applied);
-            let mut allowed = std::pin::pin!(levels.allow_once_known(Feature::EtcdUsers));
-            assert!(futures::poll!(&mut allowed).is_pending());
-            sender.send_modify(|applied| applied.feature_level = Some(level));
-            assert_eq!(allowed.await, expected);
+            let (_sender, levels) = open(own, index, stored);
+            assert_eq!(levels.cluster(), level, "{what}");
+            assert_eq!(accepts_old_peers(&levels), is_open, "{what}");
+            assert_eq!(levels.to_store(13, false), to_store, "{what}");
+            assert_eq!(levels.to_store(13, true).or(stored), Some(levels.own()), "{what}");
+            assert_eq!(levels.to_store(12, true).or(stored), Some(12), "{what}");
         }
     }
 
     #[test]
-    fn leader_logs_no_command_above_the_level() {
-        use raft_state::{Attribution, Command};
-        let (_sender, applied) =
-            watch::channel(AppliedState { feature_level: Some(5), ..AppliedState::default() });
-        let encode = |command| {
-            proposal::encode(proposal::ProposalIds { boot: 1, first: 1, low_water: 0 }, &[command])
-        };
-        let forwarded = encode(Command::Attributed(
-            Attribution::default(),
-            Box::new(Command::AllocateMemberId),
-        ));
-        let logged = FeatureLevels::new(FEATURE_LEVEL, applied).payload([&forwarded].into_iter());
-        assert_eq!(payload::split(logged), Some(vec![encode(Command::AllocateMemberId)]));
+    fn a_joiner_closes_the_gate_for_a_peer_and_not_for_old_entries() {
+        let (sender, levels) = open(13, 0, None);
+        sender.send_modify(|applied| applied.feature_level = Some(9));
+        levels.observe(12);
+        assert!(accepts_old_peers(&levels));
+
+        levels.observe(11);
+        levels.observe(12);
+        assert!(!accepts_old_peers(&levels));
+    }
+
+    #[test]
+    fn a_downgrade_opens_the_gate_after_a_jump() {
+        let (sender, levels) = open(13, 5, Some(9));
+        for (level, is_open) in [(13, false), (12, true)] {
+            sender.send_modify(|applied| applied.feature_level = Some(level));
+            levels.observe(level);
+            assert_eq!(accepts_old_peers(&levels), is_open, "{level}");
+        }
     }
 }

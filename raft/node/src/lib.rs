@@ -82,7 +82,7 @@ pub use config::{
 };
 pub use environment::Hooks;
 pub use exit::Exit;
-pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels};
+pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels, OLDEST_LEVEL};
 pub use maintenance::disk_space::disk_headroom_bytes;
 pub use members::admin::{AdminError, ClusterStatus, MemberStatus};
 pub use members::recover::{REVISION_BUMP, Survivor, inspect, recover};

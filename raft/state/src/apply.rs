@@ -101,12 +101,6 @@ impl State {
         }
     }
 
-    /// Drops the oldest changes of the history without a command. The next entry's delta has the
-    /// new floor.
-    pub fn expire_history(&mut self, through: Revision, time_ms: i64) {
-        self.history.expire(through, time_ms);
-    }
-
     /// A snapshot for readers.
     pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = self.live.clone();
@@ -236,7 +230,7 @@ impl State {
             Command::Objects(commands) => self.apply_objects(commands, applied),
             Command::Charged(command, charges) => self.apply_charged(command, charges, applied),
             Command::EtcdTxn(txn) => self.apply_txn(txn, applied),
-            // Builds of level 2 refuse negative ids in this command, and replicas must agree.
+            // Stored logs may hold this refused command, and a replay must refuse it too.
             Command::LeaseGrant { id, .. } if *id < 0 => Err(Refusal::BadLease),
             Command::LeaseGrant { id, ttl_s } | Command::LeaseGrantSigned { id, ttl_s } => {
                 self.grant_lease(*id, *ttl_s, applied)

@@ -1,6 +1,8 @@
 //! Commands: everything that can be proposed to the replicated log.
 //!
-//! bincode writes them by the order of fields and variants: new ones go to the end.
+//! bincode writes them by the order of fields and variants: new ones go to the end. What a command
+//! does never changes: after a kill, a member replays with a new build what others have applied
+//! with an old one.
 
 pub mod feature;
 pub mod request_id;
@@ -39,7 +41,7 @@ pub enum Command {
     EtcdTxn(Txn),
     /// Create a lease.
     LeaseGrant {
-        /// Chosen by the client or drawn by the member; above 0, as builds of level 2 expect it.
+        /// Chosen by the client or drawn by the member; above 0.
         id: i64,
         /// Time to live, seconds.
         ttl_s: i64,
@@ -79,8 +81,7 @@ pub enum Command {
         /// The new compaction floor: reads and watches at lower revisions are refused afterwards.
         revision: Revision,
     },
-    /// Create a lease whose id may be negative, as clients of etcd's API may choose it. Builds of
-    /// level 2 cannot read it.
+    /// Create a lease whose id may be negative, as clients of etcd's API may choose it.
     LeaseGrantSigned {
         /// Chosen by the client; not 0.
         id: i64,
@@ -89,10 +90,9 @@ pub enum Command {
     },
     /// Write objects of different keys if the preconditions of all hold, else none: an object and
     /// the quotas that it is charged to. Each takes a revision of its own, in order; the outcome
-    /// has the revision of the first. Builds of level 4 cannot read it.
+    /// has the revision of the first.
     Objects(Vec<ObjectCommand>),
-    /// Bind a join token to the machine that uses it, unless another has been first. Builds of
-    /// level 5 cannot read it.
+    /// Bind a join token to the machine that uses it, unless another has been first.
     ClaimJoinToken {
         /// The token's public part.
         id: String,
@@ -101,22 +101,18 @@ pub enum Command {
         /// The hash that it gets.
         claimed: [u8; 32],
     },
-    /// A write of objects, with its time and authors for the history. Builds of level 6 cannot read
-    /// it.
+    /// A write of objects, with its time and authors for the history.
     Attributed(Attribution, Box<Command>),
-    /// Change what the history of objects holds. It takes no revision. Builds of level 6 cannot
-    /// read it.
+    /// Change what the history of objects holds. It takes no revision.
     History(HistoryCommand),
     /// Write an object if its quotas have room for the charges, else refuse it as a conflict. The
     /// quotas take later revisions in the same log entry, which they share with other charges.
-    /// Builds of level 7 cannot read it.
     Charged(ObjectCommand, Vec<Charge>),
     /// A write of objects that is refused unless its precondition holds. `Attributed` wraps it, not
-    /// the reverse. Builds of level 8 cannot read it.
+    /// the reverse.
     Conditional(Precondition, Box<Command>),
     /// A write with a client's id, and the note for its [record](crate::RequestRecord). A known id
-    /// is refused as a failed precondition. `Attributed` wraps it, not the reverse. Builds of level
-    /// 9 cannot read it.
+    /// is refused as a failed precondition. `Attributed` wraps it, not the reverse.
     Identified(RequestId, String, Box<Command>),
 }
 

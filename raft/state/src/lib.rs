@@ -50,7 +50,7 @@ pub use cluster_metadata::revision_times::RevisionTimes;
 pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::setting::ClusterSetting;
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
-pub use command::feature::{FEATURE_LEVEL, Feature};
+pub use command::feature::{FEATURE_LEVEL, Feature, OLDEST_LEVEL};
 pub use command::request_id::RequestId;
 pub use command::{
     Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand,

@@ -160,6 +160,6 @@ pub enum Refusal {
 impl Refusal {
     /// The [`Precondition`](crate::Precondition) of a write does not hold. It is a conflict at a
     /// revision that no key has, and not a variant of its own: outcomes are stored, and after a
-    /// downgrade earlier builds could not open a state with an unknown variant.
+    /// downgrade the release before could not open a state with an unknown variant.
     pub const PRECONDITION_FAILED: Self = Self::Conflict { mod_revision: 0 };
 }

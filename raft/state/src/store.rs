@@ -102,10 +102,6 @@ pub trait Store: Send + Sync + 'static {
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
         None
     }
-
-    /// Drops this member's history up to a revision, whose time is given, with the next log entry.
-    /// It is for a cluster whose feature level has no command for that.
-    fn expire_history(&self, _through: Revision, _time_ms: i64) {}
 }
 
 /// A lease outlasts its TTL by at least this, so that the TTL still holds when the answer to a

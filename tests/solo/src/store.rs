@@ -252,12 +252,4 @@ impl Store for Solo {
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
         Some(self.versions.clone())
     }
-
-    fn expire_history(&self, through: Revision, time_ms: i64) {
-        self.state
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .0
-            .expire_history(through, time_ms);
-    }
 }

@@ -325,6 +325,7 @@ async fn enlist(
         cluster: peers.headers.cluster.clone(),
         member: Some(convert::member_to_pb(0, &Address::from(&config.this_member()))),
         timeout_ms: u32::try_from(JOIN_TIMEOUT.as_millis()).unwrap_or(u32::MAX),
+        level: raft_state::FEATURE_LEVEL,
     };
 
     let answer = timeout(JOIN_TIMEOUT * 2, client.enlist(request)).await;

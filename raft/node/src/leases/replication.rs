@@ -3,8 +3,8 @@
 //!
 //! The leader sends numbered versions of its deadlines to all voters, and acknowledges a renewal
 //! when a quorum has it. So the newest copy in any quorum has every acknowledged renewal. A member
-//! that has restarted, or runs an older release, has no copy and does not count. Without a quorum
-//! of copies, every lease gets its full time.
+//! that has restarted has no copy and does not count. Without a quorum of copies, every lease gets
+//! its full time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use raft_proto::peer as pb;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::context::Context;
 use crate::leases::bulk;
@@ -186,13 +186,9 @@ async fn replicate(
         let table = tables.borrow_and_update().clone();
         let update =
             if base.version.number == 0 { table.clone().whole().await } else { table.since(&base) };
-        let is_acked = match call(&context, vote, peer, Some(update)).await {
-            Ok(answer) => answer.accepted,
-            // An older release keeps no copy, so no later leader relies on it.
-            Err(status) => status.code() == Code::Unimplemented,
-        };
+        let answer = call(&context, vote, peer, Some(update)).await;
 
-        if is_acked {
+        if answer.is_ok_and(|answer| answer.accepted) {
             acked.send_modify(|acked| _ = acked.insert(peer, table.version.number));
             base = table;
             if tables.changed().await.is_err() {

@@ -23,12 +23,8 @@ const COMPRESSED_MIN: usize = 1024;
 /// memory.
 const RATIO_MAX: usize = 255;
 
-/// Joins encoded proposals into a payload. With `may_compress`, it is compressed if that saves an
-/// eighth.
-pub(crate) fn join<'a>(
-    proposals: impl Iterator<Item = &'a Bytes> + Clone,
-    may_compress: bool,
-) -> Bytes {
+/// Joins encoded proposals into a payload. It is compressed if that saves an eighth.
+pub(crate) fn join<'a>(proposals: impl Iterator<Item = &'a Bytes> + Clone) -> Bytes {
     let length: usize = proposals.clone().map(|proposal| size_of::<u32>() + proposal.len()).sum();
     let mut joined = BytesMut::with_capacity(length);
     for proposal in proposals {
@@ -37,10 +33,7 @@ pub(crate) fn join<'a>(
         joined.put_slice(proposal);
     }
 
-    if may_compress && let Some(compressed) = compress(&joined) {
-        return compressed;
-    }
-    joined.freeze()
+    compress(&joined).unwrap_or_else(|| joined.freeze())
 }
 
 pub(crate) fn is_compressed(payload: &Bytes) -> bool {
@@ -101,7 +94,7 @@ mod tests {
     use super::*;
 
     fn join_and_split(parts: Vec<Bytes>) -> usize {
-        let joined = join(parts.iter(), true);
+        let joined = join(parts.iter());
         let length = joined.len();
         assert_eq!(split(joined), Some(parts));
         length
@@ -119,11 +112,6 @@ mod tests {
     #[test]
     fn a_payload_is_compressed_only_where_it_shrinks() {
         let alike = Bytes::from("\"apiVersion\":\"v1\",".repeat(100));
-        assert_eq!(
-            join([&alike].into_iter(), false).len(),
-            4 + alike.len(),
-            "compression is not allowed"
-        );
         assert!(join_and_split(vec![alike.clone(), alike]) < 200);
         let mut noise = 1_u64;
         let random: Bytes = std::iter::repeat_with(|| {
@@ -139,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_damaged_payload_is_refused_or_split_without_much_memory() {
-        let sound = join([&Bytes::from("name".repeat(1000))].into_iter(), true);
+        let sound = join([&Bytes::from("name".repeat(1000))].into_iter());
         for at in 0..sound.len() {
             for bit in 0..8 {
                 let mut damaged = sound.to_vec();

@@ -34,7 +34,6 @@ use crate::peer::stored_logs::stored_entries;
 use crate::raft::Raft;
 use crate::state::applied::AppliedState;
 use crate::state::hash_history::HashHistory;
-use crate::state::pending_proposals::PendingProposals;
 
 /// Interval between checks: divergence must be found within a second.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
@@ -43,15 +42,13 @@ const REST_DELAY: Duration = Duration::from_millis(600);
 /// How long a member may take to answer, over a new connection to a distant one. No check waits for
 /// an earlier one.
 const TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a member waits until it has applied the index. Leaders of earlier releases give up
-/// after twice as long.
+/// How long a member waits until it has applied the index. One that lags further is asked again.
 const APPLY_WAIT: Duration = Duration::from_millis(150);
 /// Hashes are kept for this many indexes, which covers all checks within [`TIMEOUT`].
 const INDEXES_MAX: usize = 16;
 
 /// Answers the consistency checks of the leader, and acts on what it says.
 pub(crate) struct HashResponder {
-    pub(crate) pending: Arc<PendingProposals>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) hash_history: Arc<HashHistory>,
     pub(crate) disk_space: Arc<DiskSpace>,
@@ -68,8 +65,9 @@ impl HashResponder {
         header: Option<pb::Header>,
     ) -> pb::CompareResponse {
         self.write_refusal.follow(request.refusing.as_ref());
-        self.levels.follow(request.level, request.lowest_reported_level);
-        self.pending.confirm_level(self.levels.announced_limit());
+        // A leader of 0.6.0 announces 1 until all members have reported to it.
+        let is_known = request.level > 1;
+        self.levels.observe(if is_known { request.level } else { request.lowest_reported_level });
 
         let mut applied = self.applied.clone();
         let reached = applied.wait_for(|applied| applied.index >= request.index);
@@ -217,12 +215,12 @@ impl ConsistencyChecker {
             let own_report = self.responder.report(latest.map(|(_, hash)| hash));
             self.record(&mut reports, id, index, Some(own_report));
 
-            let request = self.request(&reports, index);
+            let request = self.request(index);
             answers.extend(self.send(&request));
             // A member with a slow disk never has the latest index of a busy leader, so it is asked
             // again.
             if let Some(missed) = reports.missed.take().filter(|missed| *missed != index) {
-                answers.extend(self.send(&self.request(&reports, missed)));
+                answers.extend(self.send(&self.request(missed)));
             }
 
             let mut pause = pin!(self.pause(index));
@@ -233,9 +231,8 @@ impl ConsistencyChecker {
                     storing.push(self.store_settings(settings));
                 }
 
-                // Followers encode and admit their own writes, so they are told of a change at
-                // once.
-                let next = self.request(&reports, index);
+                // Followers admit their own writes, so they are told of a change at once.
+                let next = self.request(index);
                 if next.level != request.level
                     || next.refusing.is_some() != request.refusing.is_some()
                 {
@@ -246,8 +243,7 @@ impl ConsistencyChecker {
                     biased;
                     () = &mut pause => break,
                     Some(()) = storing.next() => {}
-                    // Clients arrive as soon as the leader is ready, and some requests need the
-                    // level.
+                    // The settings are stored as soon as the leader is ready.
                     Ok(()) = status.changed(), if !is_ready => {}
                     Some((member, index, answer)) = answers.next() => self.record(&mut reports, member, index, answer),
                 }
@@ -272,7 +268,7 @@ impl ConsistencyChecker {
     /// Derives the feature level and the smallest voter's memory. Returns the commands that store
     /// what has changed. Any report lowers a setting, and only the reports of all raise it.
     fn update_settings(&self, reports: &Reports) -> Vec<Command> {
-        let HashResponder { levels, pending, applied, .. } = &*self.responder;
+        let HashResponder { levels, applied, .. } = &*self.responder;
         let stored = *applied.borrow();
         let members: Vec<u64> =
             self.status.borrow().members.iter().map(|member| member.id).collect();
@@ -284,10 +280,10 @@ impl ConsistencyChecker {
 
         let have_all_reported =
             members.iter().chain(&voters).all(|member| reports.latest.contains_key(member));
-        let lowest = self.lowest_level(reports);
-        levels.record(lowest, have_all_reported);
-        pending.confirm_level(levels.announced_limit());
-        let level = if have_all_reported { Some(lowest) } else { levels.known() };
+        let reported = members.iter().filter_map(|member| reports.latest.get(member));
+        let lowest = reported.map(|report| report.level).fold(levels.own(), u32::min);
+        levels.observe(lowest);
+        let level = levels.to_store(lowest, have_all_reported);
 
         // The stored value stands in for voters that have not reported. 0 means unknown.
         let has_silent_voter = voter_reports().count() < voters.len();
@@ -296,20 +292,11 @@ impl ConsistencyChecker {
         let memory = reported_memory.filter(|bytes| *bytes > 0).chain(silent_memory).min();
 
         let mut commands = Vec::new();
-        if level != stored.feature_level {
-            commands.extend(level.map(|level| ClusterSetting::FeatureLevel.command(level.into())));
-        }
+        commands.extend(level.map(|level| ClusterSetting::FeatureLevel.command(level.into())));
         if memory != stored.voter_memory_bytes {
             commands.extend(memory.map(|bytes| ClusterSetting::VoterMemory.command(bytes)));
         }
         commands
-    }
-
-    /// The lowest level that a current member has reported. The first builds report 0.
-    fn lowest_level(&self, reports: &Reports) -> u32 {
-        let status = self.status.borrow();
-        let reported = status.members.iter().filter_map(|member| reports.latest.get(&member.id));
-        reported.map(|report| report.level.max(1)).fold(self.responder.levels.own(), u32::min)
     }
 
     async fn store_settings(&self, commands: Vec<Command>) {
@@ -377,7 +364,7 @@ impl ConsistencyChecker {
                 // Each member compares its hash with the majority's, and fences itself if it
                 // differs.
                 let whole_majority = majority.to_be_bytes().to_vec().into();
-                let request = pb::CompareRequest { whole_majority, ..self.request(reports, index) };
+                let request = pb::CompareRequest { whole_majority, ..self.request(index) };
                 tokio::spawn(join_all(self.send(&request)));
                 if let Some(own) = hashes.get(&self.peers.headers.id) {
                     self.responder.check_hash(index, *own, majority);
@@ -396,12 +383,11 @@ impl ConsistencyChecker {
         }
     }
 
-    fn request(&self, reports: &Reports, index: u64) -> pb::CompareRequest {
+    fn request(&self, index: u64) -> pb::CompareRequest {
         pb::CompareRequest {
             index,
             refusing: self.responder.write_refusal.announcement(),
             level: self.responder.levels.cluster(),
-            lowest_reported_level: self.lowest_level(reports),
             logs: self.peers.stored_logs.to_pb(),
             term: self.status.borrow().term,
             ..pb::CompareRequest::default()

@@ -7,7 +7,6 @@ use raft_state::store::Store;
 
 use crate::context::Context;
 use crate::environment::faults::Faults;
-use crate::feature_level::FeatureLevels;
 use crate::fence::Fence;
 use crate::log::retention::LogRetention;
 use crate::log::size::LogSize;
@@ -16,7 +15,6 @@ use crate::maintenance::consistency_check::{ConsistencyChecker, HashResponder};
 use crate::maintenance::disk_space::DiskSpace;
 use crate::maintenance::scrub::Scrubber;
 use crate::state::hash_history::HashHistory;
-use crate::state::pending_proposals::PendingProposals;
 
 pub(crate) mod consistency_check;
 pub(crate) mod disk_space;
@@ -39,7 +37,6 @@ pub(crate) struct Maintained {
 /// space, which the responder reports.
 pub(crate) fn responder(
     context: &Context,
-    pending: Arc<PendingProposals>,
     hash_history: Arc<HashHistory>,
     faults: Option<Arc<Faults>>,
 ) -> Arc<HashResponder> {
@@ -48,14 +45,13 @@ pub(crate) fn responder(
     let write_refusal = Arc::default();
     tokio::spawn(disk_space.clone().watch(context.clone(), faults, Arc::clone(&write_refusal)));
     Arc::new(HashResponder {
-        pending,
         metrics: context.metrics.clone(),
         hash_history,
         disk_space,
         write_refusal,
         applied: context.applied.clone(),
         fence: Fence::new(&config.data_dir, context.exit.clone()),
-        levels: Arc::new(FeatureLevels::new(config.level, context.applied.clone())),
+        levels: context.peers.headers.levels.clone(),
     })
 }
 

@@ -119,8 +119,7 @@ fn recovery_entries(id: u64, address: Address, term: u64, index: u64) -> io::Res
 
     let ids = ProposalIds { boot: RandomSource.id(), first: 1, low_water: 0 };
     let bump = proposal::encode(ids, &[Command::BumpRevision { by: REVISION_BUMP }]);
-    let may_compress = false;
-    let bump = payload::join([&bump].into_iter(), may_compress);
+    let bump = payload::join([&bump].into_iter());
 
     Ok(vec![
         Entry { log_id: log_id(term, id, index), payload: Payload::Membership(alone) },

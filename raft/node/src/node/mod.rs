@@ -58,7 +58,6 @@ pub struct Node {
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) leases: LeaseQueue,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
-    pub(crate) levels: Arc<FeatureLevels>,
     /// Set before Raft is stopped on purpose.
     pub(crate) is_stopping: Arc<AtomicBool>,
     /// Set when other members say that this one was removed.
@@ -111,7 +110,7 @@ impl Node {
 
     /// The feature levels of this member's build and of its cluster.
     pub fn levels(&self) -> &FeatureLevels {
-        &self.levels
+        &self.context.peers.headers.levels
     }
 
     pub fn revocations(&self) -> &Revocations {
@@ -257,7 +256,7 @@ impl Store for Node {
 
     fn memory_usage(&self) -> Option<MemoryUsage> {
         let AppliedState { size_bytes, voter_memory_bytes, .. } = *self.context.applied.borrow();
-        // A leader of an earlier release does not store the voters' memory.
+        // A new cluster has not stored the voters' memory yet.
         let memory = voter_memory_bytes
             .unwrap_or_else(|| self.metrics().memory_limit_bytes.load(Ordering::Relaxed));
         let derived = (memory > 0).then(|| default_budget(memory));
@@ -267,9 +266,5 @@ impl Store for Node {
 
     fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
         self.context.reader.history_table()
-    }
-
-    fn expire_history(&self, through: Revision, time_ms: i64) {
-        *self.context.reader.expired.lock() = Some((through, time_ms));
     }
 }

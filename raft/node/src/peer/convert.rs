@@ -190,10 +190,7 @@ pub(crate) fn append_result_to_pb(result: AppendResult) -> pb::AppendResponse {
 
     let mut response = pb::AppendResponse::default();
     response.result = Some(match result {
-        Ok(upto) => Answer::Stored(pb::Stored {
-            upto: upto.as_ref().map(log_id_to_pb),
-            ..pb::Stored::default()
-        }),
+        Ok(upto) => Answer::Stored(pb::Stored { upto: upto.as_ref().map(log_id_to_pb) }),
         Err(AppendError::Conflict { log_id, hint }) => {
             response.conflict_hint =
                 hint.iter().flat_map(|hint| &hint.log_ids).map(log_id_to_pb).collect();
@@ -216,19 +213,6 @@ pub(crate) fn append_result_from_pb(response: pb::AppendResponse) -> Result<Appe
         }
         Answer::Higher(vote) => Err(AppendError::HigherVote(vote_from_pb(Some(&vote))?)),
     })
-}
-
-/// The report in an answer to a heartbeat. Releases up to 0.2 say only whether their disk is
-/// writing.
-pub(crate) fn report_from_pb(response: &pb::AppendResponse) -> pb::FollowerReport {
-    if let Some(report) = &response.report {
-        return report.clone();
-    }
-    let is_writing = match response.result {
-        Some(pb::append_response::Result::Stored(stored)) => stored.received.is_some(),
-        _ => false,
-    };
-    pb::FollowerReport { writing_us: is_writing.then_some(0), ..Default::default() }
 }
 
 pub(crate) fn vote_request_to_pb(

@@ -45,16 +45,10 @@ pub(crate) async fn send_hello(
     };
 
     record_reported_addresses(peers, &answer);
-    if answer.id == 0 && (!answer.begun || answer.has_lost_log) {
+    if answer.id == 0 {
         return Err(fail("it has no usable data".to_owned()));
     }
-    // Earlier builds do not send their id. Such a peer is the expected member, because it refuses
-    // messages to any other.
-    if answer.id == member || answer.id == 0 {
-        Ok(())
-    } else {
-        Err(fail(format!("member {} is there", answer.id)))
-    }
+    if answer.id == member { Ok(()) } else { Err(fail(format!("member {} is there", answer.id))) }
 }
 
 fn record_reported_addresses(peers: &Peers, answer: &pb::HelloResponse) {

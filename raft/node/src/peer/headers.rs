@@ -1,5 +1,5 @@
-//! The header of every peer message: protocol version, cluster, sender and addressee. A message
-//! with a wrong one is refused.
+//! The header of every peer message: protocol version, cluster, sender, addressee and feature
+//! level. A message with a wrong one is refused.
 
 use std::sync::Arc;
 
@@ -9,6 +9,7 @@ use raft_proto::peer as pb;
 use tonic::{Request, Status};
 
 use crate::certificates::revocations::Revocations;
+use crate::feature_level::{FEATURE_LEVEL, FeatureLevels};
 use crate::peer::identity::PeerIdentity;
 use crate::state::removed_ids::RemovedIds;
 use crate::types::StoredMembership;
@@ -25,6 +26,7 @@ pub(crate) struct MessageHeaders {
     /// Messages of these members are refused.
     pub(crate) removed_ids: RemovedIds,
     pub(crate) revocations: Revocations,
+    pub(crate) levels: Arc<FeatureLevels>,
     /// The committed membership, for the births of its founders.
     pub(crate) membership: Arc<RwLock<Arc<StoredMembership>>>,
     /// The peer whose call the messages belong to; `None` for answers to this member's own calls.
@@ -46,6 +48,7 @@ impl MessageHeaders {
             from: self.id,
             to: peer,
             founder_birth: self.founder_birth(peer),
+            level: FEATURE_LEVEL,
         })
     }
 
@@ -88,6 +91,7 @@ impl MessageHeaders {
         if let Some(caller) = &self.caller {
             caller.check(header.from, &self.revocations)?;
         }
+        self.levels.check_peer(header.level)?;
         Ok(header.from)
     }
 }
@@ -124,6 +128,7 @@ mod tests {
             from: 1,
             to: 2,
             founder_birth: 0,
+            level: FEATURE_LEVEL,
         };
         let check = |change: &dyn Fn(&mut pb::Header), expected: &str| {
             let mut header = good.clone();
@@ -138,5 +143,12 @@ mod tests {
         check(&|h| h.from = 9, "member 9 was removed from this cluster");
         assert_eq!(headers().check(Some(&good)).expect("a good header"), 1);
         assert!(headers().check(None).is_err());
+
+        let of_old_release = pb::Header { level: 0, ..good };
+        let headers = headers();
+        assert!(headers.check(Some(&of_old_release)).is_ok());
+        headers.levels.observe(11);
+        let status = headers.check(Some(&of_old_release)).expect_err("the gate is closed");
+        assert!(status.message().contains("release by release"), "{status}");
     }
 }

@@ -13,7 +13,6 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
 use crate::peer::connections::{Client, Peers};
-use crate::peer::convert;
 use crate::peer::request_stream::RequestStream;
 use crate::timeouts::micros;
 
@@ -67,7 +66,7 @@ impl HeartbeatStream {
                 return Ok(answer);
             }
             if earlier == 0 {
-                let report = convert::report_from_pb(&answer);
+                let report = answer.report.clone().unwrap_or_default();
                 peers
                     .followers
                     .update(peer, |follower| follower.record_answer(sent.elapsed(), report));

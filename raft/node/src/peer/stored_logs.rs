@@ -31,12 +31,7 @@ impl StoredLogs {
         let before = std::mem::take(&mut known.entries);
         for (id, reported) in logs {
             let earlier = before.get(&id).copied().unwrap_or_default();
-            // Field by field, because a leader of an earlier release reports only the entries.
-            let highest = Position {
-                leader: reported.leader.max(earlier.leader),
-                entries: reported.entries.max(earlier.entries),
-            };
-            known.entries.insert(id, highest);
+            known.entries.insert(id, reported.max(earlier));
         }
 
         let KnownLogs { entries, rolled_back } = &mut *known;

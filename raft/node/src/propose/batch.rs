@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::context::Context;
-use crate::feature_level::FeatureLevels;
 use crate::log::payload;
 use crate::metrics::{Metrics, increment};
 use crate::peer::connections::Peers;
@@ -98,7 +97,6 @@ impl ResultSender {
 pub(crate) async fn run(
     context: Context,
     queue: mpsc::UnboundedReceiver<QueuedProposal>,
-    levels: Arc<FeatureLevels>,
     manager: Arc<ManagerWindow>,
 ) {
     let Context { raft, config, metrics, peers, backlog, .. } = { context };
@@ -108,7 +106,6 @@ pub(crate) async fn run(
         raft,
         peers,
         metrics,
-        levels,
         manager,
         backlog,
         batch_bytes,
@@ -136,7 +133,6 @@ struct GroupCommit {
     progress: WatchReceiverOf<TypeConfig, RaftMetrics>,
     peers: Arc<Peers>,
     metrics: Arc<Metrics>,
-    levels: Arc<FeatureLevels>,
     manager: Arc<ManagerWindow>,
     backlog: ApplyBacklog,
     batch_bytes: usize,
@@ -208,7 +204,7 @@ impl GroupCommit {
         debug_assert!(count > 0, "an entry without proposals is only a sync");
         self.window.shrink(&mut slot, bytes, round_trip);
 
-        let payload = self.levels.payload(proposals.iter().map(|proposal| &proposal.encoded));
+        let payload = payload::join(proposals.iter().map(|proposal| &proposal.encoded));
         if payload::is_compressed(&payload) {
             increment(&self.metrics.compressed_entries);
         }

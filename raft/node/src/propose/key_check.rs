@@ -12,7 +12,6 @@ use openraft::async_runtime::watch::WatchReceiver;
 use raft_proto::peer as pb;
 use raft_state::{Action, Command, Keyring, Payload};
 use tokio::sync::OnceCell;
-use tonic::Code;
 
 use crate::context::Context;
 use crate::peer::connections::Lane;
@@ -102,13 +101,10 @@ async fn ask(context: &Context, id: u64, address: &str, sample: &pb::CheckKeyReq
     loop {
         if let Ok(mut client) = peers.client(id, address, Lane::Control) {
             let request = pb::CheckKeyRequest { header: peers.headers.to(id), ..sample.clone() };
-            match client.check_key(request).await.map(tonic::Response::into_inner) {
-                Ok(answer) if peers.headers.check(answer.header.as_ref()).is_ok() => {
-                    return answer.has_key;
-                }
-                // An earlier release cannot tell, and must not block writes during an upgrade.
-                Err(status) if status.code() == Code::Unimplemented => return true,
-                _ => {}
+            if let Ok(answer) = client.check_key(request).await.map(tonic::Response::into_inner)
+                && peers.headers.check(answer.header.as_ref()).is_ok()
+            {
+                return answer.has_key;
             }
         }
         tokio::time::sleep(RETRY_AFTER).await;

@@ -46,7 +46,7 @@ pub(super) async fn draw(context: Context) {
             ProposalIds { boot: SHARED_BOOT_ID, first: ancestors.len() as u64 + 1, low_water: 0 };
         let lineage = Lineage { id: LineageId(RandomSource.id()), ancestors };
         let command = LineageRecord { lineage, drawn_by: Some(cluster_id.clone()) }.command();
-        let entry = payload::join([&proposal::encode(ids, &[command])].into_iter(), false);
+        let entry = payload::join([&proposal::encode(ids, &[command])].into_iter());
         if let Err(error) = raft.client_write(Commands(entry)).await {
             tracing::debug!(%error, "the lineage is not stored yet");
         }

@@ -17,7 +17,6 @@ use std::sync::Arc;
 use tokio::sync::mpsc;
 
 use crate::context::Context;
-use crate::feature_level::FeatureLevels;
 use crate::propose::batch::QueuedProposal;
 use crate::propose::manager_window::ManagerWindow;
 use crate::propose::router::{ProposalQueue, Router};
@@ -49,10 +48,9 @@ pub(crate) fn start(
     context: &Context,
     router: Router,
     queued: mpsc::UnboundedReceiver<QueuedProposal>,
-    levels: Arc<FeatureLevels>,
     manager: Arc<ManagerWindow>,
 ) {
-    tokio::spawn(batch::run(context.clone(), queued, levels, manager));
+    tokio::spawn(batch::run(context.clone(), queued, manager));
     tokio::spawn(router.run());
     tokio::spawn(lineage::draw(context.clone()));
 }

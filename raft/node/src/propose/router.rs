@@ -83,7 +83,7 @@ impl Router {
                     self.send_all(&mut route);
                 }
                 // A snapshot has replaced entries, and the proposals in them get their outcomes
-                // when they are sent again. Or proposals have waited for the feature level.
+                // when they are sent again.
                 () = self.pending.resend_requested() => self.send_all(&mut route),
                 Some((first, result)) = self.results.recv() => {
                     if result != LogResult::Committed && self.pending.encoded(first).is_some() {

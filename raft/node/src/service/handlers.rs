@@ -329,6 +329,9 @@ impl PeerHandlers {
         request: pb::EnlistRequest,
         caller: Option<PeerIdentity>,
     ) -> Result<pb::EnlistResponse, Status> {
+        let gate = self.headers().levels.check_peer(request.level);
+        gate.map_err(|refusal| Status::permission_denied(refusal.message()))?;
+
         let member = request.member.unwrap_or_default();
         let member = convert::address_from_pb(&member).member(0, false);
         let deadline = Instant::now() + Duration::from_millis(u64::from(request.timeout_ms));
@@ -374,7 +377,7 @@ impl PeerHandlers {
         }
         self.check_may_follow()?;
 
-        if (1..self.raft().metrics().borrow_watched().current_term).contains(&request.term) {
+        if request.term < self.raft().metrics().borrow_watched().current_term {
             return Err(Status::unavailable("the sender is a deposed leader"));
         }
         Ok(Response::new(self.responder.respond(&request, header).await))

@@ -29,18 +29,15 @@ impl ReadIndexHandler {
             ..pb::ReadIndexResponse::default()
         };
         let Some(own) = self.votes.current().await else { return Ok(refusal) };
-        // Releases before 0.2 send no vote.
-        let vote = convert::vote_from_pb(request.vote.as_ref()).ok().map(|vote| vote.leader_id);
+        let vote = convert::vote_from_pb(request.vote.as_ref())?.leader_id;
 
         // A sender that has voted for itself is a leader, and asks whether this member follows it.
-        if let Some(leader) = vote
-            && leader.node_id == from
-        {
-            return Ok(pb::ReadIndexResponse { follows: own.follows(leader), ..refusal });
+        if vote.node_id == from {
+            return Ok(pb::ReadIndexResponse { follows: own.follows(vote), ..refusal });
         }
 
         // Otherwise a follower asks for an index. If the two are no quorum, a round confirms it.
-        let index = match vote.and_then(|vote| own.index_for(from, vote)) {
+        let index = match own.index_for(from, vote) {
             Some(index) => index,
             None => {
                 let timeout = Duration::from_millis(u64::from(request.timeout_ms));

@@ -20,6 +20,7 @@ use crate::damage;
 use crate::data_directory::{OpenedData, SharedParts};
 use crate::environment::Hooks;
 use crate::environment::simulation::RandomSource;
+use crate::feature_level::FeatureLevels;
 use crate::fencing::starting::{Directory, Identified, identify};
 use crate::log::retention::LogRetention;
 use crate::maintenance::Maintained;
@@ -136,7 +137,8 @@ async fn start(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResou
     // each other for ever.
     let cluster = directory.identity().cluster.clone();
     let port = PeerPort::serve(listener, &config, &cluster);
-    let connector = Connector { config: &config, shared: &shared, cluster, timeouts };
+    let levels = Arc::new(FeatureLevels::new(config.level));
+    let connector = Connector { config: &config, shared: &shared, cluster, timeouts, levels };
     let connect = |id, membership| connector.connect(id, membership);
     let gate = port.service.gate.clone();
     let identified = Box::pin(identify(&config, &shared, directory, gate, connect)).await;
@@ -206,6 +208,7 @@ struct Connector<'a> {
     shared: &'a SharedParts,
     cluster: String,
     timeouts: Arc<Timeouts>,
+    levels: Arc<FeatureLevels>,
 }
 
 impl Connector<'_> {
@@ -216,6 +219,7 @@ impl Connector<'_> {
             id,
             removed_ids: shared.removed_ids.clone(),
             revocations: shared.revocations.clone(),
+            levels: self.levels.clone(),
             membership: Arc::new(RwLock::new(Arc::new(membership))),
             caller: None,
         };
@@ -287,6 +291,7 @@ impl Core {
         replay_committed(&mut log, &mut machine)
             .await
             .map_err(|error| StartError::Raft(format!("replaying the log: {error}")))?;
+        peers.headers.levels.open(applied.clone());
         let snapshot_check = SentSnapshotCheck { damage, storage, keyring: config.keyring.clone() };
         let network = PeerNetworkFactory { peers: peers.clone(), snapshot_check, retention };
         let raft = Raft::build(identity.member, raft_config, network, log, machine)

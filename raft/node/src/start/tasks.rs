@@ -57,8 +57,7 @@ pub(super) fn start(
         exit: shared.hooks.exit,
     };
     let pending = shared.pending;
-    let responder =
-        maintenance::responder(&context, pending.clone(), shared.hash_history, shared.hooks.faults);
+    let responder = maintenance::responder(&context, shared.hash_history, shared.hooks.faults);
     let confirmer = read::confirmer(&context, shared.pending_writes);
 
     // The queues.
@@ -81,7 +80,6 @@ pub(super) fn start(
         read_index: read_index.clone(),
         leases: leases.clone(),
         write_refusal: responder.write_refusal.clone(),
-        levels: responder.levels.clone(),
         is_stopping: Arc::default(),
         is_removed: Arc::default(),
         admin: members::admin(&context, shared.removed_ids, node.clone()),
@@ -137,7 +135,7 @@ pub(super) fn start(
     tokio::spawn(publisher.run());
     repair::start(&context, &node.admin, fence.clone(), core.damage_reports);
     tokio::spawn(fencing::running::run(context.clone(), inquiry, fence, is_removed));
-    propose::start(&context, router, queued_proposals, node.levels.clone(), manager_window);
+    propose::start(&context, router, queued_proposals, manager_window);
     maintenance::start(&context, core.maintained, responder, store.clone());
     tokio::spawn(confirmer.run(pending_reads));
     election::start(&context, voter, timer_events, broken_streams);

@@ -34,7 +34,7 @@ use crate::state::checkpoint::{Checkpoint, Checkpoints};
 use crate::state::hash_history::HashHistory;
 use crate::state::history_pruner::HistoryPruner;
 use crate::state::pending_proposals::PendingProposals;
-use crate::state::reader::{ExpiredHistory, StateReader};
+use crate::state::reader::StateReader;
 use crate::state::removed_ids::RemovedIds;
 use crate::threads::worker::Worker;
 use crate::types::{Commands, Entry, LogId, Payload, SnapshotMeta, StoredMembership, TypeConfig};
@@ -167,7 +167,6 @@ pub(crate) fn open(
         membership_hash: membership_hash(&position.last_membership),
         position: position_sender,
         to_compact: None,
-        expired: reader.expired.clone(),
         lease_changes: reader.lease_changes.clone(),
         pruner,
         applied: applied_sender,
@@ -214,7 +213,6 @@ struct Applier {
     /// The revision of a compaction that was applied, while the compacted versions are still on the
     /// disk.
     to_compact: Option<Revision>,
-    expired: ExpiredHistory,
     lease_changes: Arc<Notify>,
     pruner: HistoryPruner,
     /// What the membership adds to the hash over the whole state.
@@ -342,9 +340,6 @@ impl Applier {
         }
 
         // Apply it in memory.
-        if let Some((through, time_ms)) = self.expired.lock().take() {
-            self.state.expire_history(through, time_ms);
-        }
         let boot = self.pending.boot_id();
         let mut applied = self.state.apply_for(&commands, &|id| id.boot == boot);
         self.check_decrypted(&commands, &applied.outcomes)?;

@@ -1,21 +1,14 @@
 //! The proposals that this member took from its callers, until their outcomes are applied here.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use raft_state::{Command, CommandId, Feature, Outcome};
+use raft_state::{Command, CommandId, Outcome};
 use raft_trace::SpanContext;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::Instant;
 
-use crate::state::proposal::{self, ProposalIds};
-
-/// An announced feature level counts for this long: the leader repeats it every second. A member
-/// that was away for longer may have missed a downgrade, and a leader of an earlier release logs
-/// whatever it gets.
-const LEVEL_VALID_FOR: Duration = Duration::from_secs(3);
+use crate::state::proposal::ProposalIds;
 
 /// Where the caller of `propose` gets its outcomes.
 pub(crate) type Outcomes = oneshot::Receiver<Vec<Outcome>>;
@@ -35,17 +28,11 @@ struct ProposalTable {
     next: u64,
     /// The member has stopped.
     closed: bool,
-    /// The cluster's feature level, and when a leader confirmed it.
-    level: Option<(u32, Instant)>,
-    /// A proposal was held back until the level is confirmed.
-    awaits_level: bool,
     waiting: BTreeMap<u64, PendingProposal>,
 }
 
 struct PendingProposal {
     commands: usize,
-    /// The highest feature among its commands.
-    feature: Feature,
     encoded: Bytes,
     /// The span that it is part of, when it is traced.
     trace: Option<SpanContext>,
@@ -59,13 +46,7 @@ impl PendingProposals {
     pub(crate) fn new(boot_id: u64) -> Self {
         Self {
             boot_id,
-            table: Mutex::new(ProposalTable {
-                next: 1,
-                closed: false,
-                level: None,
-                awaits_level: false,
-                waiting: BTreeMap::new(),
-            }),
+            table: Mutex::new(ProposalTable { next: 1, closed: false, waiting: BTreeMap::new() }),
             resend: Notify::new(),
         }
     }
@@ -85,7 +66,6 @@ impl PendingProposals {
     ) -> Result<(u64, Outcomes), E> {
         let (done, outcomes) = oneshot::channel();
         let count = commands.len();
-        let feature = commands.iter().map(Command::feature).max().unwrap_or(Feature::Plain);
 
         let ids = {
             let mut table = self.table.lock();
@@ -99,7 +79,7 @@ impl PendingProposals {
             let done = if table.closed { None } else { Some(done) };
             table.waiting.insert(
                 first,
-                PendingProposal { commands: count, feature, encoded, trace, attempts: 0, done },
+                PendingProposal { commands: count, encoded, trace, attempts: 0, done },
             );
             ProposalIds { boot: self.boot_id, first, low_water }
         };
@@ -144,31 +124,11 @@ impl PendingProposals {
         }
     }
 
-    /// The encoding of a pending proposal at the cluster's feature level, and the span that it is
-    /// part of. Also `None` while that level is in doubt; [`PendingProposals::resend_requested`]
-    /// returns when the proposal can be sent.
+    /// The encoding of a pending proposal, and the span that it is part of.
     pub(crate) fn encoded(&self, first: u64) -> Option<(Bytes, Option<SpanContext>)> {
-        let table = &mut *self.table.lock();
+        let table = self.table.lock();
         let waiting = table.waiting.get(&first).filter(|waiting| !waiting.encoded.is_empty())?;
-        if waiting.feature == Feature::Plain {
-            return Some((waiting.encoded.clone(), waiting.trace));
-        }
-
-        let level = table.level.filter(|(_, confirmed)| confirmed.elapsed() < LEVEL_VALID_FOR);
-        let Some((level, _)) = level else {
-            table.awaits_level = true;
-            return None;
-        };
-        Some((proposal::lower(&waiting.encoded, level), waiting.trace))
-    }
-
-    /// Records the feature level that a leader has just confirmed.
-    pub(crate) fn confirm_level(&self, level: u32) {
-        let mut table = self.table.lock();
-        table.level = Some((level, Instant::now()));
-        if std::mem::take(&mut table.awaits_level) {
-            self.request_resend();
-        }
+        Some((waiting.encoded.clone(), waiting.trace))
     }
 
     /// The first sequence numbers of all proposals.
@@ -198,13 +158,10 @@ impl PendingProposals {
     }
 
     /// Completes a proposal with the outcomes of its commands, in their order.
-    pub(crate) fn complete(&self, first: u64, mut outcomes: Vec<Outcome>) {
+    pub(crate) fn complete(&self, first: u64, outcomes: Vec<Outcome>) {
         let waiting = self.table.lock().waiting.remove(&first);
         let Some(waiting) = waiting else { return };
         assert_eq!(waiting.commands, outcomes.len(), "a proposal is applied as a whole");
-        if waiting.feature > Feature::Plain {
-            outcomes.iter_mut().for_each(Outcome::map_lowered_to_conflict);
-        }
         if let Some(done) = waiting.done {
             // Sending fails if the caller has just given up.
             let _ = done.send(outcomes);
@@ -283,24 +240,6 @@ mod tests {
             &|first| pending.complete(first, vec![Outcome::Compacted { revision: 1 }]),
             true,
         );
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn newer_formats_wait_for_a_recently_confirmed_level() {
-        let pending = PendingProposals::new(7);
-        let encode =
-            |ids, commands: &[Command]| Ok::<_, Infallible>(proposal::encode(ids, commands));
-        let (first, _outcomes) =
-            pending.add(&[Command::Objects(Vec::new())], None, encode).expect("infallible");
-        pending.confirm_level(5);
-        let (original, _) = pending.encoded(first).expect("a confirmed level");
-        tokio::time::advance(LEVEL_VALID_FOR).await;
-        assert!(pending.encoded(first).is_none());
-        pending.confirm_level(2);
-        tokio::time::timeout(LEVEL_VALID_FOR, pending.resend_requested())
-            .await
-            .expect("the router is woken");
-        assert_ne!(pending.encoded(first).expect("a confirmed level").0, original);
     }
 
     #[test]

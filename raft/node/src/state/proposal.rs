@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use raft_log::codec;
-use raft_state::{Action, Command, CommandId, FEATURE_LEVEL, ObjectCommand, SequencedCommand};
+use raft_state::{Action, Command, CommandId, ObjectCommand};
 
 /// The ids of the commands of a proposal, and the low-water mark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +15,7 @@ pub(crate) struct ProposalIds {
     pub(crate) low_water: u64,
 }
 
-/// A [`SequencedCommand`] by reference. Both encode alike.
+/// A [`raft_state::SequencedCommand`] by reference. Both encode alike.
 #[derive(serde::Serialize)]
 struct StampedRef<'a> {
     id: CommandId,
@@ -33,21 +33,6 @@ pub(crate) fn encode(ids: ProposalIds, commands: &[Command]) -> Bytes {
     codec::encode_sized(&stamped, commands.iter().map(command_size).sum()).into()
 }
 
-/// Encodes a proposal again, under the same ids, so that builds of `level` can read it.
-pub(crate) fn lower(encoded: &Bytes, level: u32) -> Bytes {
-    if level < FEATURE_LEVEL
-        && let Ok(commands) = codec::decode::<Vec<SequencedCommand>>("a proposal", encoded)
-        && commands.iter().any(|each| each.command.feature() as u32 > level)
-    {
-        let lower = |each: SequencedCommand| SequencedCommand {
-            command: each.command.lowered_to(level),
-            ..each
-        };
-        return codec::encode(&commands.into_iter().map(lower).collect::<Vec<_>>()).into();
-    }
-    encoded.clone()
-}
-
 /// About how many bytes a command takes.
 fn command_size(command: &Command) -> usize {
     const OVERHEAD: usize = 256;
@@ -61,6 +46,8 @@ fn command_size(command: &Command) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use raft_state::SequencedCommand;
+
     use super::*;
 
     #[test]

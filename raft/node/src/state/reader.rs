@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::RwLock;
 use raft_state::history::{ChangePage, History, StoredVersion};
 use raft_state::object_history::HistoryTable;
 use raft_state::store::{BoxFuture, Cursor, PastRead, PastState, ReadError, WatchError};
@@ -16,13 +16,9 @@ use crate::environment::state_storage::StateStorage;
 pub(crate) struct StateReader {
     watch_cache: Arc<WatchCache>,
     history: Arc<ClosableHistory>,
-    pub(crate) expired: ExpiredHistory,
     /// Notified when a snapshot with other leases, or another lease epoch, has been published.
     pub(crate) lease_changes: Arc<Notify>,
 }
-
-/// The revision and the time up to which the state machine is to drop the history of objects.
-pub(crate) type ExpiredHistory = Arc<Mutex<Option<(Revision, i64)>>>;
 
 /// Older revisions on the disk, until the member stops.
 struct ClosableHistory(RwLock<Option<Arc<dyn StateStorage>>>);
@@ -58,12 +54,8 @@ impl StateReader {
         let history = Arc::new(ClosableHistory(RwLock::new(Some(storage.clone()))));
         let watch_cache = WatchCache::new(snapshot, history.clone(), keyring);
         storage.share_entries_with(Arc::downgrade(&watch_cache));
-        let reader = Self {
-            watch_cache: watch_cache.clone(),
-            history,
-            expired: Arc::default(),
-            lease_changes: Arc::default(),
-        };
+        let reader =
+            Self { watch_cache: watch_cache.clone(), history, lease_changes: Arc::default() };
         (Arc::new(reader), watch_cache)
     }
 

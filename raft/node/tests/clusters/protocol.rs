@@ -1,14 +1,16 @@
 //! The peer port refuses wrong headers and certificates, and leaves out answers that nobody needs.
 
 use futures::TryStreamExt;
-use raft_node::{MASTERS_GROUP, PEER_NAME, PROTOCOL_VERSION};
+use raft_node::{
+    FEATURE_LEVEL, MASTERS_GROUP, NodeConfig, OLDEST_LEVEL, PEER_NAME, PROTOCOL_VERSION,
+};
 use raft_proto::peer::append_response::Result as Answer;
 use raft_proto::peer::peer_client::PeerClient;
-use raft_proto::peer::{AppendRequest, AppendResponse, Ballot, Header, VoteRequest};
+use raft_proto::peer::{AppendRequest, AppendResponse, Ballot, EnlistRequest, Header, VoteRequest};
 use tonic::Code;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Identity};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, wait_for};
 
 async fn client(cluster: &Cluster, organization: &str) -> PeerClient<Channel> {
     let tls = cluster.authority.issue(organization);
@@ -42,6 +44,7 @@ async fn messages_with_a_wrong_header_are_refused() {
         from: 2,
         to: 1,
         founder_birth: 0,
+        level: FEATURE_LEVEL,
     };
     for (header, reason) in [
         (
@@ -66,6 +69,38 @@ async fn messages_with_a_wrong_header_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_release_before_is_refused_until_the_level_is_lowered() {
+    let mut cluster = Cluster::start(1).await;
+    cluster.settle().await;
+    let without_level = Header {
+        protocol: PROTOCOL_VERSION,
+        cluster: "test".to_owned(),
+        from: 2,
+        to: 1,
+        ..Header::default()
+    };
+    let mut peer = client(&cluster, MASTERS_GROUP).await;
+    let refused = peer.pre_vote(ask(Some(without_level.clone()))).await.expect_err("level 13");
+    assert!(refused.message().contains("`level` set to 12"), "{refused}");
+    let joiner = EnlistRequest {
+        protocol: PROTOCOL_VERSION,
+        cluster: "test".to_owned(),
+        ..EnlistRequest::default()
+    };
+    let refused = peer.enlist(joiner).await.expect_err("level 13");
+    assert!(refused.message().contains("`level` set to 12"), "{refused}");
+    drop(peer);
+
+    cluster.stop(1).await;
+    let lowered = cluster.try_start(NodeConfig { level: OLDEST_LEVEL, ..cluster.config(1) }).await;
+    let lowered = lowered.expect("a start");
+    wait_for("a lower level", || (lowered.levels().cluster() == OLDEST_LEVEL).then_some(())).await;
+    cluster.nodes[0] = Some(lowered);
+    let mut peer = client(&cluster, MASTERS_GROUP).await;
+    peer.pre_vote(ask(Some(without_level))).await.expect("an answer");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_certificates_of_members_are_accepted() {
     let cluster = Cluster::start(1).await;
     let mut client = client(&cluster, "system:nodes").await;
@@ -86,6 +121,7 @@ async fn a_message_that_needs_no_answer_gets_one_only_when_refused() {
             from: 2,
             to: 1,
             founder_birth: 0,
+            level: FEATURE_LEVEL,
         }),
         leader: Some(Ballot { term, candidate: 2, granted_by_quorum: true }),
         needs_no_answer,

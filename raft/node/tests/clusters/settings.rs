@@ -3,12 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use raft_node::{FEATURE_LEVEL, NodeConfig};
+use raft_node::{FEATURE_LEVEL, NodeConfig, OLDEST_LEVEL};
 use raft_state::store::memory_budget::default_budget;
 use raft_state::store::{ProposeError, Rejection, Store};
-use raft_state::{Attribution, ClusterSetting, Command, Outcome, Refusal};
+use raft_state::{ClusterSetting, Command, Outcome, Refusal};
 
-use crate::cluster::{Cluster, TIMEOUT, create_command, sees, wait_for};
+use crate::cluster::{Cluster, TIMEOUT, wait_for};
 
 async fn wait_for_setting(cluster: &Cluster, members: &[u64], setting: ClusterSetting, value: u64) {
     let has_it =
@@ -37,7 +37,6 @@ async fn level_and_budget_outlast_a_power_cut_and_a_member() {
     set_memory(&cluster, 1, 1 << 30);
     cluster.leader().await;
     for node in cluster.running() {
-        // A command of a higher level waits for the new leader's check.
         let outcomes =
             node.propose(vec![Command::Objects(Vec::new())], Instant::now() + TIMEOUT).await;
         assert_eq!(outcomes, Ok(vec![Outcome::Refused(Refusal::NotFound)]));
@@ -60,31 +59,16 @@ async fn level_and_budget_outlast_a_power_cut_and_a_member() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_of_a_cut_off_member_follow_a_lowered_level() {
+async fn one_member_lowers_the_level_and_never_below_the_floor() {
     let mut cluster = Cluster::start(3).await;
-    wait_for_setting(&cluster, &[1, 2, 3], ClusterSetting::FeatureLevel, FEATURE_LEVEL.into())
-        .await;
-    let away = cluster.follower().await;
-    let others: Vec<u64> = (1..=3).filter(|id| *id != away).collect();
-    others.iter().for_each(|other| cluster.faults.cut(away, *other));
-    cluster.stop(others[1]).await;
-    let lowered = cluster.try_start(NodeConfig { level: 2, ..cluster.config(others[1]) }).await;
-    cluster.nodes[others[1] as usize - 1] = Some(lowered.expect("a start"));
-    wait_for_setting(&cluster, &others, ClusterSetting::FeatureLevel, 2).await;
-    let node = cluster.node(away);
-    assert_eq!(node.levels().cluster(), FEATURE_LEVEL);
-    // An entry with a newer command would be missing at this member.
-    cluster.faults.heal();
-    cluster.faults.skip_commands(others[1], |command| command.feature() as u32 > 2);
-    let commands = vec![
-        Command::Attributed(Attribution::default(), Box::new(create_command("attributed"))),
-        Command::Objects(create_command("atomic").object_writes().to_vec()),
-    ];
-    wait_for("it has a leader", || node.status().borrow().ready.then_some(())).await;
-    let outcomes = node.propose(commands, Instant::now() + TIMEOUT).await.expect("outcomes");
-    assert!(
-        matches!(outcomes[..], [Outcome::Done { .. }, Outcome::Refused(Refusal::Conflict { .. })]),
-        "{outcomes:?}"
-    );
-    assert!(sees(cluster.node(others[1]), "attributed").await && !sees(node, "atomic").await);
+    for (setting, level) in
+        [(OLDEST_LEVEL, OLDEST_LEVEL), (FEATURE_LEVEL, FEATURE_LEVEL), (2, OLDEST_LEVEL)]
+    {
+        cluster.stop(3).await;
+        let started = cluster.try_start(NodeConfig { level: setting, ..cluster.config(3) }).await;
+        cluster.nodes[2] = Some(started.expect("a start"));
+        wait_for_setting(&cluster, &[1, 2, 3], ClusterSetting::FeatureLevel, level.into()).await;
+        let has_level = || cluster.running().all(|node| node.levels().cluster() == level);
+        wait_for("all work at the level", || has_level().then_some(())).await;
+    }
 }

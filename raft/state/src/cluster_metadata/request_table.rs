@@ -2,8 +2,8 @@
 //! master is applied once.
 //!
 //! The table is bounded by size and not by age: a master with a wrong clock must not make the
-//! cluster forget ids. Each record is stored and hashed as a [`MetadataRecord`], so builds of every
-//! level can open and compare the state. Backups leave the records out.
+//! cluster forget ids. Each record is stored and hashed as a [`MetadataRecord`]. Backups leave
+//! the records out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

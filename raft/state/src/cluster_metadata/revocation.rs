@@ -1,7 +1,4 @@
 //! Revocations of certificates, in the cluster metadata.
-//!
-//! A revocation needs no feature level: the level is unknown while a master is down, which is when
-//! masters are removed.
 
 use super::record::{MetadataRecord, RecordValue};
 use crate::ClusterMetadata;

@@ -5,8 +5,7 @@
 //! has the version. So a creation copies no object, objects that never change need no row, and the
 //! oldest changes can be dropped at any time.
 //!
-//! The rows are no part of the state's hash, and builds below feature level 7 neither read nor
-//! write them.
+//! The rows are no part of the state's hash.
 
 mod chain;
 mod clock_steps;
@@ -89,8 +88,8 @@ pub struct Coverage {
     pub floor: Revision,
     /// The time of the floor; `None` after a gap, until a command brings a time.
     pub floor_time_ms: Option<i64>,
-    /// Whether this member's floor may be above the other members' floor: an older build has
-    /// applied entries to its state, or it has dropped changes while no command could.
+    /// Whether this member's floor may be above the other members' floor. Only stored data
+    /// have a gap: 0.6.0 and earlier left one in a cluster that went back below feature level 7.
     pub has_gap: bool,
     /// The key prefixes of the resources that are left out.
     pub excluded: Vec<Bytes>,

@@ -259,16 +259,9 @@ impl<'a> HistoryReader<'a> {
         Ok(passes.into_iter().map(|(revision, _)| revision).collect())
     }
 
-    /// The last change that must go so that none is older than a time, and the rest fits a budget.
-    pub fn last_expired(
-        &mut self,
-        oldest_ms: i64,
-        budget_bytes: u64,
-    ) -> Result<Option<Change>, Unreadable> {
-        let excess = self.progress.bytes.saturating_sub(budget_bytes);
-        self.last_change_where(0, |change| {
-            change.time_ms < oldest_ms || change.bytes_before < excess
-        })
+    /// The last change that must go so that none is older than a time.
+    pub fn last_expired(&mut self, oldest_ms: i64) -> Result<Option<Change>, Unreadable> {
+        self.last_change_where(0, |change| change.time_ms < oldest_ms)
     }
 
     /// Binary search, for a condition that holds of all changes above `after` up to one of them.

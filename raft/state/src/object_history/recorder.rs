@@ -166,15 +166,6 @@ impl Recorder {
         }
     }
 
-    /// Drops the oldest changes on this member alone.
-    pub(crate) fn expire(&mut self, through: Revision, time_ms: i64) {
-        if self.coverage.is_on && through > self.coverage.floor && through <= self.progress.revision
-        {
-            self.raise_floor(through, Some(time_ms));
-            self.coverage.has_gap = true;
-        }
-    }
-
     /// Ends a log entry.
     pub(crate) fn finish(&mut self, revision: Revision, delta: &mut HistoryDelta) {
         if self.is_changed || (self.coverage.is_on && self.progress.revision != revision) {
