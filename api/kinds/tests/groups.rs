@@ -32,8 +32,8 @@ fn refusals(kind: &Kind, spec: &Value) -> Vec<String> {
     refusals_with(&FeatureGates::default(), kind, spec)
 }
 
-fn refusals_before_upgrade(kind: &Kind, spec: &Value) -> Vec<String> {
-    refusals_with(&FeatureGates::default().before_upgrade(), kind, spec)
+fn refusals_without(gate: Gate, kind: &Kind, spec: &Value) -> Vec<String> {
+    refusals_with(&FeatureGates::default().with(gate, false), kind, spec)
 }
 
 /// Asserts that there is one finding, and that it has this text.
@@ -105,13 +105,11 @@ fn unsupported_fields_are_dropped_whatever_the_gates_say() {
 }
 
 #[test]
-fn a_taint_rule_selects_all_devices_only_after_the_upgrade() {
+fn a_taint_rule_can_select_all_devices() {
     let rule = kind(DEVICES, "DeviceTaintRule");
     let spec = |selector: Value| json!({"deviceSelector": selector, "taint": {"key": "a", "effect": "None"}});
     let all = spec(json!({"all": true}));
     assert_eq!(refusals(rule, &all), NONE);
-    assert_one(&refusals_before_upgrade(rule, &all), "spec.deviceSelector.all: Forbidden");
-    assert_eq!(refusals_before_upgrade(rule, &spec(json!({}))), NONE);
     assert_one(&refusals(rule, &spec(json!({"all": false}))), "must not be equal to false");
     assert_one(
         &refusals(rule, &spec(json!({"all": true, "pool": "a"}))),
@@ -167,7 +165,7 @@ fn a_stored_range_that_was_rounded_may_stay() {
     let policy = json!({"default": "1", "validRange": {"min": "500m", "step": "1"}});
     let spec = slice(json!({"devices": [{"name": "a", "allowMultipleAllocations": true,
         "capacity": {"cores": {"value": "4", "requestPolicy": policy}}}]}));
-    assert_eq!(refusals_before_upgrade(slices, &spec), NONE);
+    assert_eq!(refusals_without(Gate::DRAFractionalCapacityRange, slices, &spec), NONE);
     assert_one(&refusals(slices, &spec), "not a multiple of a given step");
 
     let old = json!({"spec": spec});
@@ -217,7 +215,7 @@ fn a_claim_asks_for_no_negative_or_misnamed_capacity() {
 }
 
 #[test]
-fn a_stateful_set_recreates_only_after_the_upgrade() {
+fn a_stateful_set_recreates_only_with_its_gate() {
     let sets = kind("apps/v1", "StatefulSet");
     let spec = |strategy: Value| {
         json!({"updateStrategy": strategy, "selector": {"matchLabels": {"a": "b"}}, "template": {
@@ -228,7 +226,10 @@ fn a_stateful_set_recreates_only_after_the_upgrade() {
     assert_eq!(refusals(sets, &recreate), NONE);
     assert_one(&refusals(sets, &unknown), "'RollingUpdate', 'OnDelete', or 'Recreate'");
     for spec in [recreate, unknown] {
-        assert_one(&refusals_before_upgrade(sets, &spec), "'RollingUpdate' or 'OnDelete'");
+        assert_one(
+            &refusals_without(Gate::StatefulSetRecreateStrategy, sets, &spec),
+            "'RollingUpdate' or 'OnDelete'",
+        );
     }
     assert_one(
         &refusals(sets, &spec(json!({"type": "Recreate", "rollingUpdate": {}}))),
@@ -237,13 +238,12 @@ fn a_stateful_set_recreates_only_after_the_upgrade() {
 }
 
 #[test]
-fn a_group_has_a_system_priority_only_after_the_upgrade() {
+fn a_group_can_have_a_system_priority() {
     let template =
         json!({"name": "a", "schedulingPolicy": {"basic": {}}, "priority": 2_000_000_000});
     let workload = json!({"podGroupTemplates": [template]});
     for (name, spec) in [("PodGroup", template), ("Workload", workload)] {
         assert_eq!(refusals(kind(GANGS, name), &spec), NONE);
-        assert_one(&refusals_before_upgrade(kind(GANGS, name), &spec), "less than or equal to");
     }
 }
 

@@ -4,10 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use api_cache::{CACHE, Cache};
-use api_kinds::FeatureGates;
 use api_schema::apply::ShapeCache;
 use raft_state::store::Store;
-use tokio::sync::OnceCell;
 
 use crate::access::first_attempt::Pauses;
 use crate::audit::buffer::AuditBuffer;
@@ -26,9 +24,6 @@ use crate::{Config, Metrics};
 pub struct Api {
     pub(crate) store: Arc<dyn Store>,
     pub(crate) config: Config,
-    gates_before_upgrade: FeatureGates,
-    /// Set once a write has waited for the feature level.
-    pub(crate) level_awaited: OnceCell<()>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) authentication: AuthenticationState,
     pub(crate) authorization: AuthorizationState,
@@ -53,8 +48,6 @@ impl Api {
         let flow_control = Arc::new(FlowControl::new(config.access.seats));
         Arc::new(Self {
             tenants: Tenants::new(&config.memory),
-            gates_before_upgrade: config.gates.before_upgrade(),
-            level_awaited: OnceCell::new(),
             store,
             config,
             metrics: Arc::new(Metrics::new(flow_control.clone())),
@@ -71,13 +64,6 @@ impl Api {
             quota_queues: QuotaQueues::default(),
             shapes: ShapeCache::default(),
         })
-    }
-
-    /// The gates that decide what a write may store. During a rolling upgrade they are those of the
-    /// previous release.
-    pub(crate) fn gates(&self) -> &FeatureGates {
-        let is_upgraded = (self.config.all_know_new_fields)();
-        if is_upgraded { &self.config.gates } else { &self.gates_before_upgrade }
     }
 
     /// The counters of this member's API.

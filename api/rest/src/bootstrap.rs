@@ -18,14 +18,14 @@ use raft_state::{Action, Command, Expect, ObjectCommand, Snapshot};
 
 use crate::access::defaults;
 use crate::loopback::{Address, Caller, Verb};
-use crate::{Api, Status, StatusReason, service_allocator};
+use crate::{Api, Status, StatusReason, migrations, service_allocator};
 
 /// Label value of the additional EndpointSlices of the `kubernetes` Service, one for each further
 /// port of the members.
 const MANAGED_BY: &str = "trireme";
 
-/// Creates missing objects and corrects changed ones. The manager calls it at the start of its
-/// term.
+/// Creates missing objects, corrects changed ones, and runs the migrations. The manager calls it at
+/// the start of its term.
 ///
 /// # Errors
 /// When the store refuses: the term is over, or there is no quorum.
@@ -38,7 +38,9 @@ pub fn ensure<'a>(
     Box::pin(async move {
         release_claim(api, caller, &service_address(api)).await?;
         keep(api, caller, members).await?;
-        defaults::ensure_policy(api, caller).await
+        defaults::ensure_policy(api, caller).await?;
+        migrations::run(api, caller).await;
+        Ok(())
     })
 }
 

@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use api_kinds::Kind;
 use api_kinds::features::{FeatureGates, RuntimeConfig};
 use api_kinds::networking::cidr::IpNet;
-use futures::future::BoxFuture;
 use raft_state::Keyring;
 
 use crate::access::AccessOptions;
@@ -73,7 +72,6 @@ pub struct Config {
     pub access: AccessOptions,
     /// Gives the cluster's CAs, PEM. They change in a rotation.
     pub ca_pem: Arc<dyn Fn() -> String + Send + Sync>,
-    /// As configured. Writes use [`Api::gates`](crate::Api), which follows the feature level.
     pub gates: FeatureGates,
     /// The built-in versions and resources that clients are served. Controllers in process reach
     /// all of them.
@@ -82,24 +80,8 @@ pub struct Config {
     pub admission: api_admission::Chain,
     /// The settings from the admission configuration file.
     pub admission_settings: Arc<AdmissionSettings>,
-    /// Whether every member can apply a command that writes several objects.
-    pub all_know_atomic_writes: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Whether every member can add charges to the usage of a quota.
-    pub all_know_charges: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Whether every member can check the precondition of a write.
-    pub all_know_preconditions: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Whether every member knows request ids.
-    pub all_know_request_ids: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Whether every member recognizes a retry by a keyed digest.
-    pub all_know_keyed_request_ids: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Whether every member follows this version of Kubernetes.
-    pub all_know_new_fields: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// Gives a new cluster some seconds to learn what all its members know.
-    pub wait_for_level: Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>,
     /// What is kept of the past of objects.
     pub history: HistoryOptions,
-    /// Whether every member can apply the commands of the history.
-    pub all_keep_history: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Reaches webhooks, aggregated APIs, kubelets and pods.
     pub dialer: Arc<dyn Dialer>,
     /// Microseconds since the epoch.
@@ -141,15 +123,7 @@ impl Config {
             runtime_config: RuntimeConfig::default(),
             admission: api_admission::Chain::default(),
             admission_settings: Arc::default(),
-            all_know_atomic_writes: Arc::new(|| true),
-            all_know_charges: Arc::new(|| true),
-            all_know_preconditions: Arc::new(|| true),
-            all_know_request_ids: Arc::new(|| true),
-            all_know_keyed_request_ids: Arc::new(|| true),
-            all_know_new_fields: Arc::new(|| true),
-            wait_for_level: Arc::new(|| Box::pin(async {})),
             history: HistoryOptions::default(),
-            all_keep_history: Arc::new(|| false),
             dialer: Arc::new(NoNetwork),
             now_us: || {
                 let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

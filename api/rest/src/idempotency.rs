@@ -15,9 +15,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::{HeaderValue, Method, StatusCode};
 use raft_state::store::{PastRead, ReadError};
-use raft_state::{
-    Command, Entry, KeyRange, Outcome, RequestId, RequestRecord, Revision, RevisionKey, Txn,
-};
+use raft_state::{Command, Entry, KeyRange, Outcome, RequestRecord, Revision, RevisionKey, Txn};
 
 use crate::handlers::delete::{self, DeleteOptions, Deleted};
 use crate::request::query::query_of;
@@ -33,8 +31,6 @@ use crate::{Api, Status, custom, handlers, subresources};
 /// A longer refusal is recorded by its code and reason alone, so that it does not take the room of
 /// many ids.
 const REFUSAL_BYTES_MAX: usize = 1024;
-
-const IGNORED: &str = "Idempotency-Key is ignored until all masters are upgraded";
 
 /// The verb, target and response form of a write, which its [`Context`] does not have.
 pub(crate) struct Route<'a> {
@@ -62,13 +58,12 @@ pub(crate) async fn serve(
     let line =
         format!("{method} {}?{}", request.uri().path(), parameters.collect::<Vec<_>>().join("&"));
     let headers = request.headers().clone();
-    let is_required = request.extensions().get::<request_id::Required>().is_some();
     let body = RequestBody::read(request).await?;
     let content = [line.as_bytes(), body.content_type.as_bytes(), &body.bytes[..]];
     let id = request_id::parse(&headers, &context.identity, &content, &*api.config.keyring)?;
 
     let mut write = Write { api, context, route, method, query, body, id };
-    warning::add_kind_warning(write.run_once(is_required).await, &write.context)
+    warning::add_kind_warning(write.run_once().await, &write.context)
 }
 
 /// A write request with an id.
@@ -84,7 +79,7 @@ struct Write<'a> {
 
 impl Write<'_> {
     /// Runs the write, or replays the outcome of an earlier attempt with the same id.
-    async fn run_once(&mut self, is_required: bool) -> Result<Response, Status> {
+    async fn run_once(&mut self) -> Result<Response, Status> {
         let is_dry_delete =
             self.method == Method::DELETE && DeleteOptions::read(&self.body, &self.query)?.dry_run;
         if self.context.dry_run || is_dry_delete || self.route.subresource == "token" {
@@ -93,21 +88,12 @@ impl Write<'_> {
         }
 
         let store = &*self.api.store;
-        (self.api.config.wait_for_level)().await;
-        if !(self.api.config.all_know_request_ids)() {
-            if is_required {
-                return Err(request_id::unsupported());
-            }
-            let mut response = self.run().await?;
-            warning::write(response.headers_mut(), &[IGNORED.to_owned()]);
-            return Ok(response);
-        }
         if self.route.verb == WriteVerb::DeleteCollection {
             return self.delete_collection().await;
         }
 
         if request_id::find(store, &self.id)?.is_none() {
-            let attempt = Arc::new(IdentifiedWrite::new(self.id_to_record(), self.context.kind));
+            let attempt = Arc::new(IdentifiedWrite::new(self.id.to_record(), self.context.kind));
             self.context.identified = Some(attempt.clone());
             let answer = self.run().await;
             // Without a commit of its own, this attempt records its answer. A failure that is worth
@@ -128,10 +114,6 @@ impl Write<'_> {
 
         let record = request_id::recorded(store, &self.id)?;
         Ok(mark_replayed(self.replay(&record).await?))
-    }
-
-    fn id_to_record(&self) -> RequestId {
-        self.id.to_record((self.api.config.all_know_keyed_request_ids)())
     }
 
     async fn run(&self) -> Result<Response, Status> {
@@ -181,7 +163,7 @@ impl Write<'_> {
     /// Records the id without a write. Returns false if another attempt was first.
     async fn record(&self, note: String) -> Result<bool, Status> {
         let command = Command::Identified(
-            self.id_to_record(),
+            self.id.to_record(),
             note,
             Box::new(Command::EtcdTxn(Txn::default())),
         );

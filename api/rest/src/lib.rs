@@ -31,6 +31,7 @@ mod idempotency;
 mod identity;
 pub mod loopback;
 mod metrics;
+mod migrations;
 pub mod outbound;
 pub mod quorum;
 mod redaction;

@@ -36,10 +36,6 @@ impl TokenKeys for Keys {
     fn public(&self) -> &[PublicKey] {
         &self.0
     }
-
-    fn all_know_es256(&self) -> bool {
-        true
-    }
 }
 
 static ROUTER: LazyLock<Router> = LazyLock::new(|| runtime::run(router()).expect("an API"));

@@ -115,10 +115,6 @@ impl TokenKeys for OpenTokens {
     fn public(&self) -> &[PublicKey] {
         &self.0
     }
-
-    fn all_know_es256(&self) -> bool {
-        true
-    }
 }
 
 pub(crate) struct Cluster {

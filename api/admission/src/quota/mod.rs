@@ -12,7 +12,3 @@ pub use charge::{Account, Demand, Write};
 pub(crate) use coverage::check_coverage;
 pub use pod_usage::abandoned_at_us;
 pub use usage::{Usage, counts, depends_on_content};
-
-/// An annotation of a quota: the number of its charges whose objects are still being written. A
-/// count of the stored objects would miss them.
-pub const PENDING_CHARGES: &str = "trireme.io/pending-charges";

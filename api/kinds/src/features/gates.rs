@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::releases::{NEWLY_ON, REMOVED, UNLOCKED};
+use super::releases::{FORMERLY_OFF, REMOVED, UNLOCKED};
 use super::table::{DEPENDENCIES, Gate, Maturity, SPECS};
 use super::{pairs, parse_bool};
 
@@ -80,9 +80,6 @@ const EFFECTIVE: &[Gate] = &[
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FeatureGates {
     enabled: [bool; SPECS.len()],
-    /// What the previous release makes of the same settings, for each gate of [`NEWLY_ON`].
-    enabled_before: [bool; NEWLY_ON.len()],
-    is_upgraded: bool,
 }
 
 impl Default for FeatureGates {
@@ -109,31 +106,11 @@ pub enum GateError {
 impl FeatureGates {
     /// The defaults of kube-apiserver.
     pub fn kube_apiserver() -> Self {
-        Self {
-            enabled: std::array::from_fn(|index| SPECS[index].default),
-            enabled_before: [false; NEWLY_ON.len()],
-            is_upgraded: true,
-        }
+        Self { enabled: std::array::from_fn(|index| SPECS[index].default) }
     }
 
     pub fn enabled(&self, gate: Gate) -> bool {
         self.enabled[gate as usize]
-    }
-
-    /// Whether all masters follow this version of Kubernetes. Until then the API must store nothing
-    /// that the previous release drops or refuses, even if no gate guards it.
-    pub fn is_upgraded(&self) -> bool {
-        self.is_upgraded
-    }
-
-    /// The gates of a cluster in which some master has the previous release.
-    #[must_use]
-    pub fn before_upgrade(mut self) -> Self {
-        for (gate, was_enabled) in NEWLY_ON.into_iter().zip(self.enabled_before) {
-            self.enabled[gate as usize] &= was_enabled;
-        }
-        self.is_upgraded = false;
-        self
     }
 
     /// These gates with one of them set. Locks and dependencies are not checked.
@@ -151,13 +128,6 @@ impl FeatureGates {
     pub fn set(&mut self, list: &str) -> Result<Vec<&'static str>, GateError> {
         let mut wanted = parse(list)?;
         let mut gates = *self;
-
-        // The previous release has these gates as alpha, or as beta and off.
-        for (gate, was_enabled) in NEWLY_ON.into_iter().zip(&mut gates.enabled_before) {
-            let all = if gate == Gate::DRAFractionalCapacityRange { "AllBeta" } else { "AllAlpha" };
-            let setting = wanted.get(SPECS[gate as usize].name).or_else(|| wanted.get(all));
-            *was_enabled = setting.copied().unwrap_or(*was_enabled);
-        }
 
         // A gate that is set by name overrides these.
         for (name, maturity) in [("AllAlpha", Maturity::Alpha), ("AllBeta", Maturity::Beta)] {
@@ -189,9 +159,9 @@ impl FeatureGates {
             if !gates.enabled(gate) || gates.enabled(dependency) {
                 continue;
             }
-            // A list that kube-apiserver or the previous release accepts must not fail on a gate
-            // that they have off.
-            let is_off_there = ON_IN_TRIREME.contains(&gate) || NEWLY_ON.contains(&gate);
+            // A list that kube-apiserver accepts, or that a release has stored, must not fail on a
+            // gate that was off there.
+            let is_off_there = ON_IN_TRIREME.contains(&gate) || FORMERLY_OFF.contains(&gate);
             if is_off_there && !wanted.contains_key(SPECS[gate as usize].name) {
                 gates = gates.with(gate, false);
                 continue;
@@ -259,28 +229,6 @@ mod tests {
         check("WatchList=false", Gate::WatchList, Ok(false));
         check("NodeSwap=true,PodGroupPreemptionPolicy=true", Gate::WatchList, Ok(true));
         check("DRAConsumableCapacity=false", Gate::DRAFractionalCapacityRange, Ok(false));
-    }
-
-    #[test]
-    fn a_newly_enabled_gate_waits_for_the_upgrade_unless_it_was_set() {
-        let cases = [
-            ("", Gate::EmptyDirVolumeMode, [false, true]),
-            ("", Gate::ContainerStopSignals, [true, true]),
-            ("EmptyDirVolumeMode=true", Gate::EmptyDirVolumeMode, [true, true]),
-            ("EmptyDirVolumeMode=false,AllAlpha=true", Gate::EmptyDirVolumeMode, [false, false]),
-            ("AllAlpha=true", Gate::EmptyDirVolumeMode, [true, true]),
-            ("AllBeta=true", Gate::EmptyDirVolumeMode, [false, true]),
-            ("AllBeta=true", Gate::DRAFractionalCapacityRange, [true, true]),
-        ];
-        for (list, gate, expected) in cases {
-            let mut gates = FeatureGates::default();
-            gates.set(list).unwrap();
-            assert_eq!(
-                [gates.before_upgrade().enabled(gate), gates.enabled(gate)],
-                expected,
-                "{list}"
-            );
-        }
     }
 
     #[test]

@@ -1,20 +1,10 @@
-//! What has changed about feature gates between Trireme's releases. A master's settings keep
-//! working, and a rolling upgrade turns nothing on that an old master lacks.
+//! Feature gates in stored settings, which must not stop a master.
 
 use super::Gate;
 
-/// On by default, and off in the previous release. They come on with the feature level.
-pub(super) const NEWLY_ON: [Gate; 9] = [
-    Gate::AtomicWriteVolumeUserFields,
-    Gate::DRAFractionalCapacityRange,
-    Gate::DRAOptionalNodeOperations,
-    Gate::EmptyDirVolumeMode,
-    Gate::GRPCContainerProbeTLS,
-    Gate::H2CContainerProbe,
-    Gate::InPlacePodVerticalScalingSchedulerPreemption,
-    Gate::PodLevelResourcesFixInitContainerLimits,
-    Gate::StatefulSetRecreateStrategy,
-];
+/// On by default, and off in Kubernetes 1.37. Settings that 0.5.0 has stored may turn off the gate
+/// that this one depends on.
+pub(super) const FORMERLY_OFF: &[Gate] = &[Gate::DRAFractionalCapacityRange];
 
 /// Locked in Kubernetes. An earlier release could turn them off, so this one can too.
 pub(super) const UNLOCKED: &[Gate] = &[

@@ -353,20 +353,20 @@ mod tests {
             let container = json!({"startupProbe": action, "lifecycle": {"preStop": action}});
             json!({"spec": {"containers": [container], "initContainers": [container]}})
         };
-        let upgraded = FeatureGates::default();
-        let mixed = upgraded.before_upgrade();
+        let on = FeatureGates::default();
+        let off = on.with(Gate::H2CContainerProbe, false);
         for (gates, stored, sent, expected) in [
-            (upgraded, None, "", "HTTP1"),
-            (upgraded, None, "HTTP2", "HTTP2"),
-            (mixed, None, "", ""),
-            (mixed, None, "HTTP1", ""),
-            (upgraded, Some(""), "", ""),
-            (upgraded, Some(""), "HTTP1", ""),
-            (upgraded, Some("HTTP1"), "", "HTTP1"),
-            (mixed, Some("HTTP1"), "", "HTTP1"),
+            (on, None, "", "HTTP1"),
+            (on, None, "HTTP2", "HTTP2"),
+            (off, None, "", ""),
+            (off, None, "HTTP1", ""),
+            (on, Some(""), "", ""),
+            (on, Some(""), "HTTP1", ""),
+            (on, Some("HTTP1"), "", "HTTP1"),
+            (off, Some("HTTP1"), "", "HTTP1"),
             // Validation refuses these changes.
-            (upgraded, Some(""), "HTTP2", "HTTP2"),
-            (upgraded, Some("HTTP2"), "", "HTTP1"),
+            (on, Some(""), "HTTP2", "HTTP2"),
+            (on, Some("HTTP2"), "", "HTTP1"),
         ] {
             let strategy = &crate::pod::POD.strategy;
             let mut new = with(sent);

@@ -321,7 +321,7 @@ mod tests {
         for (gates, old, expected) in [
             (stock, None, sent.clone()),
             (off, None, pod(Value::Null, json!({}))),
-            (FeatureGates::default().before_upgrade(), None, pod(signal, json!({}))),
+            (stock.with(Gate::EmptyDirVolumeMode, false), None, pod(signal, json!({}))),
             (off.with(Gate::EmptyDirVolumeMode, true), None, pod(Value::Null, mode.clone())),
             (off, Some(pod(Value::Null, json!({"mode": 0}))), pod(Value::Null, mode)),
         ] {
@@ -396,7 +396,10 @@ mod tests {
         let gates = FeatureGates::default();
         assert_eq!(refused("2", None, gates), ["spec.initContainers[0].resources.limits[cpu]"]);
         assert!(refused("1", None, gates).is_empty());
-        assert!(refused("2", None, gates.before_upgrade()).is_empty());
+        assert!(
+            refused("2", None, gates.with(Gate::PodLevelResourcesFixInitContainerLimits, false))
+                .is_empty()
+        );
         assert!(refused("3", Some("2"), gates).is_empty());
 
         let mut replica = pod("2");

@@ -12,7 +12,7 @@ use crate::findings::Findings;
 use crate::kind::{age, column, status};
 use crate::validation::{Cursor, conditions, driver_name, findings_at};
 use crate::warnings::Warnings;
-use crate::{Causes, Cell, FeatureGates, Kind, Scope, Strategy, names, strategy, time};
+use crate::{Cell, Kind, Scope, Strategy, names, strategy, time};
 
 const CONDITIONS_MAX: usize = 8;
 /// The fields that narrow a selector.
@@ -29,7 +29,6 @@ pub static DEVICE_TAINT_RULE: Kind = Kind {
     strategy: Strategy {
         prepare_status: strategy::take_status_alone,
         validate: |rule| findings_at(rule, DeviceTaintRule::SPEC, validate),
-        validate_gated,
         warnings,
         validate_status: |new, _| {
             findings_at(new, DeviceTaintRule::STATUS, |status, findings| {
@@ -87,17 +86,6 @@ fn validate(spec: Cursor<'_, Spec>, findings: &mut Findings) {
         }
     }
     fields::taint(spec.field(Spec::TAINT), findings);
-}
-
-/// A master of the previous release would drop `all`.
-fn validate_gated(rule: &Value, _: Option<&Value>, gates: &FeatureGates) -> Causes {
-    findings_at(rule, DeviceTaintRule::SPEC, |spec, findings| {
-        if !gates.is_upgraded() {
-            spec.field(Spec::DEVICE_SELECTOR)
-                .field(DeviceTaintSelector::ALL)
-                .forbid("may not be set until all masters are upgraded", findings);
-        }
-    })
 }
 
 fn warnings(rule: &Value, _: Option<&Value>) -> Vec<String> {

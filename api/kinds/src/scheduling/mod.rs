@@ -5,4 +5,4 @@ mod priority_class;
 pub mod v1alpha3;
 pub mod workload;
 
-pub use priority_class::{HIGHEST_USER_PRIORITY, PRIORITY_CLASS, SYSTEM_CLASSES, system_class};
+pub use priority_class::{PRIORITY_CLASS, SYSTEM_CLASSES, system_class};

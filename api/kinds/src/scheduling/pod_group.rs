@@ -9,12 +9,11 @@ use api_types::scheduling::{
 };
 use api_types::{ConditionStatus, Field, View, typed};
 
-use super::priority_class::HIGHEST_USER_PRIORITY;
 use crate::findings::Findings;
 use crate::kind::{age, column, status};
 use crate::validation::{Cursor, conditions, findings_at};
 use crate::warnings::Warnings;
-use crate::{Causes, Cell, FeatureGates, Kind, Strategy, names, strategy};
+use crate::{Causes, Cell, Kind, Strategy, names, strategy};
 
 /// Kubernetes' limit.
 const CLAIMS_MAX: usize = 4;
@@ -37,11 +36,6 @@ pub static POD_GROUP: Kind = Kind {
         validate_update: |new, old| {
             findings_at(new, PodGroup::SPEC, |spec, findings| {
                 validate_change(spec, PodGroup::of(old).spec(), findings)
-            })
-        },
-        validate_gated: |group, _, gates| {
-            findings_at(group, PodGroup::SPEC, |spec, findings| {
-                validate_gated(spec, gates, findings)
             })
         },
         validate_status,
@@ -105,18 +99,6 @@ pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     }
     spec.field(Spec::PRIORITY_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
     spec.field(Spec::PREEMPTION_POLICY).known(findings);
-}
-
-/// The previous release refuses the priorities of the system classes in a group or its template.
-pub(super) fn validate_gated(
-    spec: Cursor<'_, Spec>,
-    gates: &FeatureGates,
-    findings: &mut Findings,
-) {
-    if !gates.is_upgraded() {
-        let message = format!("must be less than or equal to {HIGHEST_USER_PRIORITY}");
-        spec.field(Spec::PRIORITY).within(..=HIGHEST_USER_PRIORITY, &message, findings);
-    }
 }
 
 /// Warnings about a new group or template. The scheduler reads only the pods' preemption policies,

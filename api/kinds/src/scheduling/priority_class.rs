@@ -12,7 +12,7 @@ use crate::validation::{Cursor, findings_of};
 use crate::{Causes, Kind, Scope, Strategy};
 
 /// The highest value that users' classes may have.
-pub const HIGHEST_USER_PRIORITY: i64 = 1_000_000_000;
+const HIGHEST_USER_PRIORITY: i64 = 1_000_000_000;
 
 /// Name and value of the classes that every cluster has, and what they are for.
 pub const SYSTEM_CLASSES: [(&str, i64, &str); 2] = [

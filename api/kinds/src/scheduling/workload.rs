@@ -26,13 +26,6 @@ pub static WORKLOAD: Kind = Kind {
     strategy: Strategy {
         validate: |workload| findings_at(workload, Workload::SPEC, validate),
         validate_update,
-        validate_gated: |workload, _, gates| {
-            findings_at(workload, Workload::SPEC, |spec, findings| {
-                for template in spec.field(WorkloadSpec::POD_GROUP_TEMPLATES).items() {
-                    pod_group::validate_gated(template.cast(), gates, findings);
-                }
-            })
-        },
         warnings,
         unconditional_update: false,
         ..Strategy::PLAIN

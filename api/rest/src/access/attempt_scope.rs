@@ -27,7 +27,6 @@ pub(super) fn begin(
     // written.
     let is_possible = is_suitable(attributes, request)
         && !api.config.admission_settings.has_side_effects()
-        && (api.config.all_know_preconditions)()
         && is_recent(api);
     if !is_possible {
         return None;

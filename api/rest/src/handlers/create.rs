@@ -280,7 +280,7 @@ fn validate(api: &Api, context: &Context, object: &Value, warnings: &mut Vec<Str
     if !context.trusted {
         causes.extend((kind.strategy.validate)(object));
         causes.extend((kind.strategy.validate_create)(object));
-        causes.extend((kind.strategy.validate_gated)(object, None, api.gates()));
+        causes.extend((kind.strategy.validate_gated)(object, None, &api.config.gates));
         causes.extend(context.object_type().validate_by_schema(object, None, warnings));
         causes.extend(admission::validate_expressions(kind, object, None));
     }
@@ -409,13 +409,13 @@ fn has_resource_version(object: &Value) -> bool {
 /// Fills in the defaults of the fields whose feature gates are on.
 pub(super) fn set_defaults(api: &Api, context: &Context, object: &mut Value) {
     let default = |object: &mut Value| context.object_type().default(object);
-    context.kind.strategy.default_enabled(object, api.gates(), default);
+    context.kind.strategy.default_enabled(object, &api.config.gates, default);
 }
 
 /// What the kind does to a new object after admission: Kubernetes' `PrepareForCreate`.
 fn apply_strategy(api: &Api, context: &Context, object: &mut Value, warnings: &mut Vec<String>) {
     let strategy = &context.kind.strategy;
-    let gates = api.gates();
+    let gates = &api.config.gates;
     // Again, for what webhooks have added.
     set_defaults(api, context, object);
     // A controller copies a stored template. Without a field of it, a ReplicaSet would never match

@@ -207,7 +207,7 @@ impl Update<'_> {
         let duplicates = self.settle_metadata(old, &mut new);
         set_defaults(api, context, &mut new);
         // Before webhooks and managedFields see a change that the client has not made.
-        (context.kind.strategy.default_gated)(&mut new, Some(old), api.gates());
+        (context.kind.strategy.default_gated)(&mut new, Some(old), &api.config.gates);
 
         // No manager owns what webhooks and policies add. Without them the strategy comes first, so
         // that none owns what it resets.
@@ -271,7 +271,7 @@ impl Update<'_> {
         let subresource = self.change.subresource;
         let kind = context.kind;
         let strategy = &kind.strategy;
-        let gates = api.gates();
+        let gates = &api.config.gates;
 
         if subresource != "status" {
             set_defaults(api, context, new);
@@ -447,7 +447,7 @@ fn validate_fields(
         "" | "scale" => {
             causes.extend(new_causes(new, old, &mut |object| (strategy.validate)(object)));
             causes.extend(of_change(strategy.validate_update));
-            let gates = api.gates();
+            let gates = &api.config.gates;
             causes.extend(new_causes(new, old, &mut |object| {
                 (strategy.validate_gated)(object, Some(old), gates)
             }));

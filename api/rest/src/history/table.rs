@@ -49,11 +49,8 @@ impl<'a> Table<'a> {
         }
     }
 
-    /// Commits commands, provided that every master can read them.
+    /// Commits commands.
     pub(super) async fn propose(&self, commands: Vec<HistoryCommand>) -> Result<(), Status> {
-        if !(self.api.config.all_keep_history)() {
-            return Err(Status::unavailable("not all masters are known to be at feature level 7"));
-        }
         let commands = commands.into_iter().map(Command::History).collect();
         let proposed = self.api.store.propose(commands, self.deadline);
         proposed.await.map(drop).map_err(|error| Status::from_propose_error(&error))
@@ -98,9 +95,7 @@ impl<'a> Table<'a> {
 }
 
 fn not_kept() -> Status {
-    Status::unavailable(
-        "no history is kept: it is turned off, or not all masters are at feature level 7 yet",
-    )
+    Status::unavailable("no history is kept: it is turned off, or has not begun yet")
 }
 
 /// The prefix of the keys of a resource. Its kind need not be defined any longer.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use raft_state::HistoryCommand;
-use raft_state::object_history::{Change, HistoryReader, Operation, Scope};
+use raft_state::object_history::{HistoryReader, Operation, Scope};
 
 use super::budget;
 use super::table::{Table, key_prefix};
@@ -16,11 +16,6 @@ use crate::{Api, Status};
 
 /// The pause between two rounds. The history can exceed its bounds by what comes in meanwhile.
 const ROUND_EVERY: Duration = Duration::from_secs(5);
-/// How often a master checks whether the cluster has reached the history's feature level. The
-/// history begins up to that late.
-const POLL_EVERY: Duration = Duration::from_millis(20);
-/// The pause between those checks grows up to this: a long wait is a wait for an upgrade.
-const SLOW_POLL_EVERY: Duration = Duration::from_millis(500);
 /// A larger value of a gauge cannot be encoded.
 const GAUGE_MAX: u64 = i64::MAX.unsigned_abs();
 
@@ -31,26 +26,14 @@ impl Api {
     pub fn keep_history(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             let mut status = self.store.status();
-            let mut pause = POLL_EVERY;
             let mut freed_bytes = 0;
             loop {
-                // Wait for the feature level, but no longer than a round.
-                let next_round = Instant::now() + ROUND_EVERY;
-                while !(self.config.all_keep_history)() && Instant::now() < next_round {
-                    tokio::time::sleep(pause).await;
-                    pause = (pause + pause / 8).min(SLOW_POLL_EVERY);
-                }
-
                 let leads = status.borrow().leads;
                 if let Err(error) = self.history_round(leads, &mut freed_bytes).await {
                     tracing::warn!("history maintenance failed: {}", error.message);
                 }
-                if !(self.config.all_keep_history)() {
-                    continue;
-                }
 
                 // Wait for the next round. A change of this master's role begins it at once.
-                pause = POLL_EVERY;
                 let role_changed =
                     async { status.wait_for(|status| status.leads != leads).await.is_ok() };
                 if tokio::time::timeout(ROUND_EVERY, role_changed).await == Ok(false) {
@@ -60,8 +43,7 @@ impl Api {
         })
     }
 
-    /// One round of [`Api::keep_history`]. Below feature level 7 each master bounds its own
-    /// history.
+    /// One round of [`Api::keep_history`].
     ///
     /// # Errors
     /// When the history cannot be read, or the command finds no quorum.
@@ -79,26 +61,10 @@ impl Api {
         };
         let options = self.config.history.clone();
         let now_ms = self.now_us() / 1000;
-        if !(self.config.all_keep_history)() {
-            // A cluster that has gone back to a lower level still records changes, and has no
-            // command that drops them.
-            let read = move |reader: &mut HistoryReader<'_>| {
-                if !reader.is_whole() {
-                    return Ok(None);
-                }
-                last_expired(reader, options.keep, options.budget_bytes, now_ms)
-            };
-            if let Some(change) = table.read_any(read).await? {
-                self.store.expire_history(change.revision, change.time_ms);
-            }
-            return self.measure_history(0).await.map(drop);
-        }
 
         let command =
             table.read_any(move |reader| due(reader, leads.then_some(&options), now_ms)).await?;
-        if let Some(command) = command
-            && (self.config.all_keep_history)()
-        {
+        if let Some(command) = command {
             table.propose(vec![command]).await?;
         }
 
@@ -148,7 +114,7 @@ fn due(
     now_ms: i64,
 ) -> Result<Option<HistoryCommand>, Status> {
     let coverage = reader.coverage();
-    // After an older build has run on this master, all masters drop the changes that it lacks. Its
+    // This master's stored history has a gap, so all masters drop the changes that it lacks. Its
     // rows record the gap only from the next log entry on.
     if coverage.is_on && !reader.is_whole() {
         return Ok(Some(HistoryCommand::Prune {
@@ -174,17 +140,8 @@ fn due(
         return Ok(Some(HistoryCommand::Keep { time_ms: now_ms, excluded }));
     }
 
-    let expired = last_expired(reader, options.keep, u64::MAX, now_ms)?;
+    let keep_ms = i64::try_from(options.keep.as_millis()).unwrap_or(i64::MAX);
+    let expired = reader.last_expired(now_ms.saturating_sub(keep_ms))?;
     Ok(expired
         .map(|change| HistoryCommand::Prune { through: change.revision, time_ms: change.time_ms }))
-}
-
-fn last_expired(
-    reader: &mut HistoryReader<'_>,
-    keep: Duration,
-    budget_bytes: u64,
-    now_ms: i64,
-) -> Result<Option<Change>, Status> {
-    let oldest_ms = now_ms.saturating_sub(i64::try_from(keep.as_millis()).unwrap_or(i64::MAX));
-    Ok(reader.last_expired(oldest_ms, budget_bytes)?)
 }

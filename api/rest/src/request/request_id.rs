@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use api_kinds::Kind;
+use aws_lc_rs::digest;
 use http::{HeaderMap, HeaderName};
 use raft_state::store::Store;
-use raft_state::{Action, Command, Expect, Feature, Keyring, RequestId, RequestRecord};
-use aws_lc_rs::digest;
+use raft_state::{Action, Command, Expect, Keyring, RequestId, RequestRecord};
 
 use super::allowance::tenant_name;
 use crate::{Identity, Status};
@@ -17,23 +17,17 @@ pub static HEADER: HeaderName = HeaderName::from_static("idempotency-key");
 /// The header of a response that repeats an earlier outcome.
 pub const REPLAYED: &str = "idempotent-replayed";
 
-/// A request extension: the request is refused if the cluster cannot honor its id. Otherwise it is
-/// served with a warning, because HTTP clients that send the header to every server must work
-/// through an upgrade.
-#[derive(Clone, Copy)]
-pub struct Required;
-
 /// The longest id. A UUID has 36 characters.
 const ID_BYTES_MAX: usize = 255;
 
 /// Every form in which a master may have recorded a request's id.
 ///
 /// All forms have the same [`RequestId::key`], so the log applies one attempt even while the
-/// feature level or the keys change. The user's UID is therefore in the digest: the id of a former
+/// keys change. The user's UID is therefore in the digest: the id of a former
 /// account of the same name counts as used for another request.
 pub struct IdForms {
-    /// The form of feature level 10. Its digest has no key, so a reader of the record can confirm
-    /// a guess at the request, which may hold a Secret.
+    /// The form in records of 0.3.0, and of a store without keys. A reader of such a record can
+    /// confirm a guess at the request, which may hold a Secret.
     unkeyed: RequestId,
     /// One form for each key, the active one first.
     keyed: Vec<RequestId>,
@@ -41,11 +35,8 @@ pub struct IdForms {
 
 impl IdForms {
     /// The form for a new record.
-    pub fn to_record(&self, all_know_keyed_ids: bool) -> RequestId {
-        match self.keyed.first() {
-            Some(keyed) if all_know_keyed_ids => *keyed,
-            _ => self.unkeyed,
-        }
+    pub fn to_record(&self) -> RequestId {
+        *self.keyed.first().unwrap_or(&self.unkeyed)
     }
 
     fn contains(&self, id: &RequestId) -> bool {
@@ -96,15 +87,6 @@ fn hash<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
     std::array::from_fn(|index| whole.as_ref()[index])
 }
 
-/// The refusal of an id while not all masters know request ids. Ignoring the id would let a retry
-/// be applied twice.
-pub fn unsupported() -> Status {
-    let needed = Feature::RequestIds as u32;
-    Status::not_implemented(format!(
-        "Idempotency-Key needs feature level {needed} on all masters; finish the upgrade, or send the request without it"
-    ))
-}
-
 /// The record of an id, as far as this master has applied the log.
 ///
 /// # Errors
@@ -121,11 +103,10 @@ pub fn find(store: &dyn Store, id: &IdForms) -> Result<Option<Arc<RequestRecord>
 /// As [`find`], after the log has recorded the id or refused it as known.
 ///
 /// # Errors
-/// Also 503 without a record: the leader refuses ids when the feature level has dropped.
+/// Also 503 without a record: the table has dropped it meanwhile.
 pub fn recorded(store: &dyn Store, id: &IdForms) -> Result<Arc<RequestRecord>, Status> {
-    find(store, id)?.ok_or_else(|| {
-        Status::unavailable("the feature level of the cluster has changed; try again")
-    })
+    find(store, id)?
+        .ok_or_else(|| Status::unavailable("the outcome of this request is no longer stored"))
 }
 
 /// The notes of records begin with one of these, followed by the object's key. Notes are stored.

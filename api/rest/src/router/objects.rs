@@ -41,10 +41,6 @@ pub(super) async fn serve(
         context.dry_run = false;
     }
 
-    // The first writes of a new cluster must not lose fields because its level is still unknown.
-    if matches!(verb, Verb::Write(_)) && !api.level_awaited.initialized() {
-        Box::pin(api.level_awaited.get_or_init(|| (api.config.wait_for_level)())).await;
-    }
     if let Verb::Write(verb) = verb
         && idempotency::is_requested(&request)
     {

@@ -71,7 +71,7 @@ impl Api {
         command: Command,
         attribution: impl FnOnce() -> Attribution,
     ) -> Command {
-        if !self.config.history.is_on() || !(self.config.all_keep_history)() {
+        if !self.config.history.is_on() {
             return command;
         }
         Command::Attributed(

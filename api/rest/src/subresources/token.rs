@@ -61,7 +61,8 @@ pub(super) async fn serve(
     fill!(request, api_version: format!("{GROUP}/v1"), kind: "TokenRequest");
     let admitted = Request::subresource(context, Operation::Create, name, "token");
     warnings.extend(admission::admit(api, &admitted, request.json_mut()).await?);
-    let (issuer, own_audiences) = api.config.issuer.of_new(api.config.tokens.all_know_es256());
+    let issuer = api.config.issuer.url().to_owned();
+    let own_audiences = api.config.issuer.own_audiences();
     default_and_validate(
         context,
         &api.config.gates,

@@ -29,16 +29,6 @@ impl Issuer {
         }
     }
 
-    /// The issuer and the default audiences of a new token. They are the built-in ones until all
-    /// masters accept configured issuers.
-    pub(crate) fn of_new(&self, all_know_issuers: bool) -> (String, Vec<String>) {
-        if all_know_issuers {
-            (self.url().to_owned(), self.own_audiences())
-        } else {
-            (BUILT_IN.to_owned(), vec![BUILT_IN.to_owned()])
-        }
-    }
-
     /// The audiences that make a token of this issuer valid for the API, or `None` for a foreign
     /// issuer. Tokens of the built-in issuer stay valid after another is configured.
     pub(crate) fn audiences_of(&self, issuer: &str) -> Option<Vec<String>> {
@@ -71,21 +61,14 @@ mod tests {
         let text =
             |list: &[&str]| list.iter().map(|text| (*text).to_owned()).collect::<Vec<String>>();
         let plain = Issuer::default();
-        assert_eq!(plain.of_new(true), plain.of_new(false));
+        assert_eq!((plain.url(), plain.own_audiences()), (BUILT_IN, text(&[BUILT_IN])));
         assert_eq!(plain.audiences_of(BUILT_IN), Some(text(&[BUILT_IN])));
         assert_eq!(plain.audiences_of("https://a"), None);
         assert_eq!(plain.jwks_uri(), format!("{BUILT_IN}/openid/v1/jwks"));
 
         let named = Issuer { urls: text(&["https://a/", "https://b"]), ..Issuer::default() };
-        assert_eq!(
-            named.of_new(true),
-            ("https://a/".to_owned(), text(&["https://a/", "https://b"]))
-        );
-        assert_eq!(
-            named.of_new(false),
-            plain.of_new(true),
-            "while there are masters that know no other"
-        );
+        assert_eq!(named.url(), "https://a/");
+        assert_eq!(named.own_audiences(), text(&["https://a/", "https://b"]));
         assert_eq!(named.audiences_of("https://b"), Some(text(&["https://a/", "https://b"])));
         assert_eq!(
             named.audiences_of(BUILT_IN),
@@ -94,7 +77,7 @@ mod tests {
         assert_eq!(named.jwks_uri(), "https://a/openid/v1/jwks");
 
         let both = Issuer { audiences: text(&["api"]), ..named };
-        assert_eq!(both.of_new(true).1, text(&["api"]));
+        assert_eq!(both.own_audiences(), text(&["api"]));
         assert_eq!(both.audiences_of("https://a/"), Some(text(&["api"])));
     }
 }

@@ -15,15 +15,10 @@ pub trait TokenKeys: Send + Sync {
     /// The public keys; of each algorithm the newest comes first.
     fn public(&self) -> &[PublicKey];
 
-    /// The key of new tokens: ES256 as soon as all masters know it.
+    /// The key of new tokens.
     fn signing_key(&self) -> Option<&PublicKey> {
-        let algorithm = if self.all_know_es256() { Algorithm::Es256 } else { Algorithm::EdDsa };
-        self.public().iter().find(|key| key.algorithm == algorithm)
+        self.public().first()
     }
-
-    /// Whether all masters know ES256, and tokens of issuers that were configured. The first builds
-    /// know Ed25519 and the built-in issuer alone.
-    fn all_know_es256(&self) -> bool;
 }
 
 /// The signature algorithm of a key.
@@ -31,7 +26,7 @@ pub trait TokenKeys: Send + Sync {
 pub enum Algorithm {
     /// ECDSA over P-256 with SHA-256 (RFC 7518): what every verifier knows.
     Es256,
-    /// Ed25519 (RFC 8037).
+    /// Ed25519 (RFC 8037): only in stored tokens, which may never expire.
     EdDsa,
     /// RSASSA-PKCS1-v1_5 with SHA-256 (RFC 7518) and the exponent 65537: kubeadm's keys.
     Rs256,

@@ -13,6 +13,7 @@ mod history;
 mod kinds;
 mod lagging;
 mod limits;
+mod migrations;
 mod protobuf;
 mod reads;
 mod recorded;

@@ -1,4 +1,4 @@
-//! Whose request ids match, across accounts, feature levels and keys.
+//! Whose request ids match, across accounts and keys.
 
 use std::sync::Arc;
 
@@ -24,16 +24,16 @@ impl Keyring for DigestKeys {
     }
 
     fn keyed_digests(&self, message: &[u8]) -> Vec<[u8; 16]> {
-        let digest =
-            |key: &u8| aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &[&[*key], message].concat());
+        let digest = |key: &u8| {
+            aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &[&[*key], message].concat())
+        };
         self.0.iter().map(|key| digest(key).as_ref()[..16].try_into().unwrap()).collect()
     }
 }
 
-async fn master(cluster: &Server, level: u32, keys: &'static [u8]) -> Server {
+async fn master(cluster: &Server, keys: &'static [u8]) -> Server {
     let configure = |config: &mut api_rest::Config| {
         config.keyring = Arc::new(DigestKeys(keys));
-        config.all_know_keyed_request_ids = Arc::new(move || level >= 11);
     };
     cluster.member(cluster.store.clone(), configure).await
 }
@@ -58,18 +58,14 @@ fn recorded_form(name: &str, id: &'static str, keys: &'static [u8]) -> RequestId
         HeaderMap::from_iter([(request_id::HEADER.clone(), HeaderValue::from_static(id))]);
     request_id::parse(&headers, &account(name, "1"), &[b"request"], &DigestKeys(keys))
         .unwrap()
-        .to_record(true)
+        .to_record()
 }
 
 #[tokio::test]
-async fn retries_match_across_levels_and_keys() {
+async fn retries_match_across_keys() {
     let cluster = Server::new().await;
-    let masters = [
-        master(&cluster, 10, &[1, 2]).await,
-        master(&cluster, 11, &[1, 2]).await,
-        master(&cluster, 11, &[2, 1]).await,
-    ];
-    for (first, id) in masters.iter().zip(["a", "b", "c"]) {
+    let masters = [master(&cluster, &[1, 2]).await, master(&cluster, &[2, 1]).await];
+    for (first, id) in masters.iter().zip(["a", "b"]) {
         let created = create_secret(first, "1", id, "winter").await.ok();
         for next in &masters {
             assert_eq!(create_secret(next, "1", id, "winter").await.ok(), created);
@@ -79,8 +75,17 @@ async fn retries_match_across_levels_and_keys() {
 }
 
 #[tokio::test]
+async fn a_retry_matches_a_stored_record_without_a_key() {
+    let cluster = Server::new().await;
+    let created = create_secret(&master(&cluster, &[]).await, "1", "a", "winter").await.ok();
+    let keyed = master(&cluster, &[1]).await;
+    assert_eq!(create_secret(&keyed, "1", "a", "winter").await.ok(), created);
+    assert_eq!(create_secret(&keyed, "1", "a", "summer").await.code, 422);
+}
+
+#[tokio::test]
 async fn a_recreated_account_gets_no_former_response() {
-    let master = master(&Server::new().await, 11, &[1]).await;
+    let master = master(&Server::new().await, &[1]).await;
     create_secret(&master, "former", "a", "winter").await.ok();
     assert_eq!(create_secret(&master, "recreated", "a", "winter").await.code, 422);
 }

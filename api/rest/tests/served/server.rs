@@ -28,7 +28,7 @@ pub struct Server {
 /// Signs with a checksum: enough to tell a token that was made here from one that was not.
 struct TestTokens {
     keys: [PublicKey; 2],
-    /// Whether there is a master of the first builds.
+    /// Whether it signs as the releases did whose tokens are still stored.
     is_old: bool,
 }
 
@@ -50,8 +50,8 @@ impl TokenKeys for TestTokens {
         &self.keys
     }
 
-    fn all_know_es256(&self) -> bool {
-        !self.is_old
+    fn signing_key(&self) -> Option<&PublicKey> {
+        self.keys.get(usize::from(self.is_old))
     }
 }
 
@@ -79,7 +79,7 @@ impl Server {
         Self::over(store.clone(), store).await
     }
 
-    /// Over the same store, with an issuer; beside a master of the first builds or not.
+    /// Over the same store, with an issuer. With `is_old` it signs with Ed25519.
     pub async fn with_issuer(&self, issuer: Issuer, is_old: bool) -> Self {
         Self::configured(self.store.clone(), self.store.clone(), issuer, is_old, None).await
     }

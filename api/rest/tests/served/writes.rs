@@ -322,19 +322,3 @@ async fn a_retried_removal_of_the_last_finalizer_shows_none() {
         assert_eq!(retried["metadata"][field], first["metadata"][field], "{field}");
     }
 }
-
-#[tokio::test]
-async fn request_id_is_ignored_with_a_warning_during_an_upgrade() {
-    let first = Server::new().await;
-    let server = first
-        .member(first.store.clone(), |config| {
-            config.all_know_request_ids = std::sync::Arc::new(|| false)
-        })
-        .await;
-    let headers = [("content-type", "application/json"), ("idempotency-key", "one")];
-    let body = json!({"metadata": {"name": "a"}}).to_string();
-    let answer =
-        server.send(Method::POST, "/api/v1/namespaces/default/configmaps", &headers, body).await;
-    assert_eq!(answer.ok()["metadata"]["name"], "a");
-    assert!(answer.headers["warning"].to_str().unwrap().contains("Idempotency-Key is ignored"));
-}

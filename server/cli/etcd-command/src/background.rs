@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use raft_node::{Feature, Histogram, Node};
+use raft_node::{Histogram, Node};
 use raft_state::Command;
 use raft_state::store::{Member, MemberKind, Store, StoreStatus};
 use tokio::sync::watch;
@@ -38,7 +38,6 @@ pub(crate) async fn announce_ready(node: Arc<Node>) {
     };
     let _ = timeout(SETTLE_LIMIT, status.wait_for(|status| status.members.iter().any(is_settled)))
         .await;
-    node.levels().allow_once_known(Feature::EtcdUsers).await;
 
     // Bitnami's start script waits for this line of etcd's, which shows that the cluster still has
     // this member.

@@ -1,5 +1,4 @@
-//! The report: what a member tells a starting peer about itself, in JSON. Members of 0.3.0 know
-//! only the first three fields.
+//! The report: what a member tells a starting peer about itself, in JSON.
 
 use std::collections::BTreeMap;
 
@@ -18,12 +17,10 @@ pub(crate) struct Report {
     cluster: Option<String>,
     /// The peer addresses of the members; empty until the cluster has committed an entry.
     members: Vec<String>,
-    #[serde(default)]
     progress: Progress,
     /// The ids of the members that have never served, by peer address.
-    #[serde(default)]
     unstarted: BTreeMap<String, u64>,
-    is_ready: Option<bool>,
+    is_ready: bool,
 }
 
 impl Report {
@@ -43,7 +40,7 @@ impl Report {
                 .filter_map(|member| Some((member.address.clone(), member.unstarted_id?)))
                 .collect(),
             members: members.into_iter().map(|member| member.address).collect(),
-            is_ready: Some(status.ready),
+            is_ready: status.ready,
         }
     }
 
@@ -62,7 +59,7 @@ impl From<Report> for PeerState {
         Self {
             origin: report.etcd.map(|position| position.origin(&report.progress)),
             cluster: report.cluster,
-            is_ready: report.is_ready.unwrap_or(!report.members.is_empty()),
+            is_ready: report.is_ready,
             members: report.members.into_iter().map(listed).collect(),
         }
     }

@@ -51,7 +51,7 @@ pub use paced_file::PacedFile;
 pub use plan::BackupPlan;
 pub use retention::Retention;
 pub use s3::S3Args;
-pub use scheduler::{BackupScheduler, ReportFetcher};
+pub use scheduler::BackupScheduler;
 pub use source::BackupSource;
 pub use space::StoreDisk;
 pub use status::{BackupMetrics, BackupReport, BackupStatus, ContinuousExtent};

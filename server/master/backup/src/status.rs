@@ -95,9 +95,8 @@ pub struct BackupReport {
     /// Whether this master has yet to finish its first probe of the location, or as the writer its
     /// first continuous backup.
     pub is_starting: bool,
-    /// The name of the master that writes to this location; empty if none is known to. 0.4.0 and
-    /// earlier do not report it.
-    pub writer: Option<String>,
+    /// The name of the master that writes to this location; empty if none is known to.
+    pub writer: String,
 }
 
 /// The files of a continuous backup.
@@ -115,7 +114,7 @@ pub struct ContinuousExtent {
 impl BackupReport {
     /// A phrase for the user about how far the writer's backups reach.
     pub fn restorable(&self) -> String {
-        // A leader of an earlier release reports only its scheduled backups.
+        // Without a continuous backup, only the scheduled ones count.
         let time_s = if self.restorable_s > 0 { self.restorable_s } else { self.last_s };
         match time_s.cast_signed().saturating_mul(1_000_000) {
             0 => "nothing is restorable yet".to_owned(),
@@ -128,13 +127,12 @@ impl BackupStatus {
     pub(super) fn set_plan(&self, place: String, every: Duration) {
         let mut progress = self.0.lock();
         progress.every = every;
-        progress.report.writer = Some(String::new());
         progress.report.place = place;
         progress.report.every_s = every.as_secs();
     }
 
     pub(super) fn set_writer(&self, name: String) {
-        self.0.lock().report.writer = Some(name);
+        self.0.lock().report.writer = name;
     }
 
     /// Sets the backups at the target.

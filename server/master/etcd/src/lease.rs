@@ -18,7 +18,7 @@ use crate::api::deadline;
 use crate::auth::Caller;
 use crate::grpc::{self, FrameStream, Requests};
 use crate::messages::signed;
-use crate::status::{Code, Status};
+use crate::status::Status;
 
 /// etcd's longest time to live.
 pub(crate) const TTL_MAX_S: i64 = 9_000_000_000;
@@ -40,12 +40,6 @@ impl EtcdApi {
         }
         self.check_alarms(true, deadline).await?;
         let ttl = request.ttl.max(TTL_MIN_S);
-        if request.id < 0 && !self.member.is_upgraded().await {
-            return Err(Status::new(
-                Code::Unavailable,
-                "etcdserver: negative lease ids are taken once all members are of one release",
-            ));
-        }
 
         loop {
             let id = if request.id == 0 { rand::random_range(1..=i64::MAX) } else { request.id };

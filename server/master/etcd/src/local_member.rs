@@ -20,12 +20,6 @@ pub trait LocalMember: Send + Sync + 'static {
     /// When that member does not lead by the deadline.
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>>;
 
-    /// Whether all members' builds support what this one does: leases with negative ids, and
-    /// authentication.
-    fn is_upgraded(&self) -> BoxFuture<'_, bool> {
-        Box::pin(async { true })
-    }
-
     /// Membership changes, if this member supports them.
     fn membership(&self) -> Option<&dyn Membership> {
         None

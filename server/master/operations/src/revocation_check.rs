@@ -27,7 +27,7 @@ pub fn router(node: Arc<Node>) -> Router {
 }
 
 async fn check(State(node): State<Arc<Node>>, request: Request) -> Result<Json<bool>, Status> {
-    // Not 403, which a node takes for the answer of an earlier build.
+    // Not 403, which an agent of 0.6.0 takes for "not revoked".
     request
         .extensions()
         .get::<Identity>()

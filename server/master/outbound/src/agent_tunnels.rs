@@ -288,7 +288,7 @@ async fn hears(
     }
 
     let Some(tunnel) = tunnels.by_node.borrow().get(&node).cloned() else { return Ok(Json(false)) };
-    // Any answer will do: an older agent refuses the request.
+    // Any answer shows that the agent lives.
     let answer = tokio::time::timeout(ANSWER_LIMIT, tunnel.get("/heartbeats")).await;
     Ok(Json(matches!(answer, Ok(Some(_)))))
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use raft_node::{AdminError, ClusterStatus, Feature, Identity, Node, Revocations};
+use raft_node::{AdminError, ClusterStatus, Identity, Node, Revocations};
 use raft_state::store::{self, BoxFuture, MemberKind, Store, StoreStatus};
 use tokio::sync::watch;
 use trireme_etcd_api::metrics::MetricsPage;
@@ -215,10 +215,6 @@ impl LocalMember for EtcdMember {
                 .await
                 .map_err(|error| etcd_status(&error, Status::TIMEOUT))
         })
-    }
-
-    fn is_upgraded(&self) -> BoxFuture<'_, bool> {
-        Box::pin(self.node.levels().allow_once_known(Feature::EtcdUsers))
     }
 
     fn membership(&self) -> Option<&dyn Membership> {

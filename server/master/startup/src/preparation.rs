@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use raft_node::{Autopilot, Compaction, Limits, NodeConfig, Scrub, Timing};
+use raft_node::{Autopilot, Compaction, Limits, NodeConfig, OLDEST_LEVEL, Scrub, Timing};
 use raft_state::store::MemberKind;
 use tokio::sync::watch;
 use trireme_etcd_port::EtcdPort;
@@ -169,6 +169,14 @@ fn node_config(args: &Args, identity: MemberIdentity, is_founder: bool, keys: &K
     if args.store_only {
         // Its clients compact it themselves, as with etcd.
         compaction.every = Duration::ZERO;
+    }
+
+    if args.level < OLDEST_LEVEL {
+        tracing::warn!(
+            "the setting `level` is {}, and counts as {OLDEST_LEVEL}, the lowest feature level of \
+             this release. Remove it, unless you are about to downgrade",
+            args.level
+        );
     }
 
     let founders = if is_founder { &args.members[..] } else { &[] };

@@ -194,11 +194,15 @@ fn token_keys(
     inherited: &InheritedKeys,
 ) -> Result<Arc<DerivedTokenKeys>> {
     let node = master.node.clone();
-    let all_know = Box::new(move |feature| node.levels().allow(feature));
-    let keys =
-        DerivedTokenKeys::from_keyring(&master.keyring, inherited.token_key.as_ref(), all_know)?
-            .with_external(options.external_token_keys.clone())
-            .with_kubernetes_ids(options.kubernetes_key_ids);
+    let is_asked = options.kubernetes_key_ids;
+    let uses_kubernetes_ids =
+        Box::new(move || is_asked || node.levels().allow(Feature::KubernetesKeyIds));
+    let keys = DerivedTokenKeys::from_keyring(
+        &master.keyring,
+        inherited.token_key.as_ref(),
+        uses_kubernetes_ids,
+    )?
+    .with_external(options.external_token_keys.clone());
     Ok(Arc::new(keys))
 }
 
@@ -213,18 +217,11 @@ fn kubernetes_api(
     let Master { node, keyring, .. } = master;
     let KubernetesOptions { network, admission, features, controllers, .. } = options;
 
-    // During a rolling upgrade, the API uses a feature only when all masters have it.
-    let reached = |feature| {
-        let member = node.clone();
-        Arc::new(move || member.levels().allow(feature))
-    };
-
     let ca_pem = master.credentials.ca_pem.clone();
     let defaults = api_rest::Config::new(keyring.clone(), tokens, ca_pem);
 
     let ca = master.active_ca.subscribe();
     let keyring = keyring.clone();
-    let member = node.clone();
     let config = api_rest::Config {
         ca_pem: Arc::new(move || ca.borrow().ca_pem.clone()),
         is_kms_healthy: Arc::new(move || keyring.kms_health().map(|health| health.is_ok())),
@@ -233,18 +230,7 @@ fn kubernetes_api(
         admission_settings: admission.settings.clone(),
         gates: features.gates,
         runtime_config: features.runtime_config.clone(),
-        all_know_atomic_writes: reached(Feature::AtomicObjects),
-        all_know_charges: reached(Feature::Charges),
-        all_know_preconditions: reached(Feature::Preconditions),
-        all_know_request_ids: reached(Feature::RequestIds),
-        all_know_keyed_request_ids: reached(Feature::KeyedRequestIds),
-        all_know_new_fields: reached(Feature::Kubernetes138),
-        wait_for_level: Arc::new(move || {
-            let member = member.clone();
-            Box::pin(async move { member.levels().wait_until_known().await })
-        }),
         history: options.history.clone(),
-        all_keep_history: reached(Feature::History),
         access: AccessOptions { stores_defaults: true, ..access },
         dialer: if master.is_isolated { Arc::new(NoNetwork) } else { Arc::new(dialer.clone()) },
         service_ranges: network.service_cluster_ip_range.clone(),

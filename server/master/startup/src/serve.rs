@@ -16,7 +16,7 @@ use trireme_etcd_port::EtcdPort;
 use trireme_https::catch_up::CatchUpGate;
 use trireme_https::client_authentication::{ApiTls, ClientAuthorities, ServerTls};
 use trireme_https::{https_server, middleware};
-use trireme_operations::monitoring::{cluster, comparison, lineage};
+use trireme_operations::monitoring::{comparison, lineage};
 use trireme_operations::settings::{self, GivenSetting};
 use trireme_pki::credentials::CredentialFiles;
 use trireme_process::{shutdown, systemd};
@@ -165,9 +165,8 @@ fn start_backups(
     target: String,
 ) -> BackupScheduler {
     let source = api.backup_source.clone();
-    let reports = cluster::backup_report_fetcher(api.status.clone());
     let status = api.backup_status.clone();
-    let mut scheduler = BackupScheduler::start(node.clone(), source, plan, target, status, reports);
+    let mut scheduler = BackupScheduler::start(node.clone(), source, plan, target, status);
     scheduler.serve_node();
     scheduler
 }

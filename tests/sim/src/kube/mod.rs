@@ -36,10 +36,6 @@ impl TokenKeys for NoTokens {
     fn public(&self) -> &[PublicKey] {
         &[]
     }
-
-    fn all_know_es256(&self) -> bool {
-        true
-    }
 }
 
 /// The API over a member's store, with the clock and the random bits of the task that calls it.

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use api_json::{Value, json};
 use api_kinds::registry;
+use api_rest::Identity;
 use api_rest::loopback::{Address, Caller, Verb};
-use api_rest::{Config, Identity};
 use api_types::meta::APIResource;
 use api_types::typed;
 use raft_state::Snapshot;
@@ -186,10 +186,7 @@ impl UndoClient {
             deadline: self.deadline(),
             trusted: false,
         };
-        let api = api_rest::Api::new(
-            store.clone(),
-            Config { all_keep_history: Arc::new(|| true), ..super::config() },
-        );
+        let api = api_rest::Api::new(store.clone(), super::config());
         match api.call(&caller, &address, verb).await {
             Err(status) => Err(Error { code: status.code, message: status.message.clone() }),
             Ok(_) if matches!(request, Request::Delete(_)) => Ok(Value::Null),

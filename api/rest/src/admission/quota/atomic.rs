@@ -20,14 +20,7 @@ pub(super) async fn put(
     let mut turn = None;
     let mut charges = ledger::current(api, request, demand).await?;
     loop {
-        // The leader refuses the command with a conflict when the feature level has dropped
-        // meanwhile.
-        if !(api.config.all_know_atomic_writes)() {
-            drop(turn);
-            return Box::pin(super::two_step::put(api, request, demand, write.clone())).await;
-        }
-
-        let command = match ordered(api, demand, &charges) {
+        let command = match ordered(demand, &charges) {
             Some(ordered) => {
                 api.quota_queues.yield_to_update(&*api.store, &ordered).await;
                 Command::Charged(write.clone(), ordered)
@@ -63,10 +56,7 @@ pub(super) async fn put(
 
 /// The charges in the form that the state machine adds in log order. With `None`, the caller writes
 /// whole quotas over the revisions that it read.
-fn ordered(api: &Api, demand: &Demand, charges: &[Charge]) -> Option<Vec<raft_state::Charge>> {
-    if !(api.config.all_know_charges)() {
-        return None;
-    }
+fn ordered(demand: &Demand, charges: &[Charge]) -> Option<Vec<raft_state::Charge>> {
     charges.iter().map(|charge| charge.ordered(demand)).collect()
 }
 

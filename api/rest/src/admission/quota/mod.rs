@@ -4,7 +4,6 @@
 
 mod atomic;
 mod ledger;
-mod two_step;
 
 use api_admission::Operation;
 use api_admission::quota::Demand;
@@ -33,11 +32,7 @@ pub(crate) async fn charge_and_commit(
     let key = context.key(request.name);
     let action = Action::Put(encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring));
     let command = ObjectCommand { key: key.into(), epoch: context.epoch, expect, action };
-    if (api.config.all_know_atomic_writes)() {
-        Box::pin(atomic::put(api, request, &demand, &command)).await
-    } else {
-        Box::pin(two_step::put(api, request, &demand, command)).await
-    }
+    Box::pin(atomic::put(api, request, &demand, &command)).await
 }
 
 /// Refuses a dry run that would not fit.

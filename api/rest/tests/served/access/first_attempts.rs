@@ -123,12 +123,6 @@ async fn a_creation_asks_no_quorum_while_policies_stay_the_same() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cluster_of_a_lower_level_gets_no_precondition() {
-    let scene = Scene::new(|config| config.all_know_preconditions = Arc::new(|| false)).await;
-    assert_eq!(scene.create("a").await, (201, 1));
-}
-
-#[tokio::test(start_paused = true)]
 async fn what_was_acknowledged_before_a_creation_holds_for_it() {
     let (bindings, none) = (format!("{RBAC}/namespaces/default/rolebindings"), json!({}));
     let hard = json!({"hard": {"pods": "1"}});

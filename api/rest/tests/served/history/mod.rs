@@ -23,11 +23,7 @@ const MERGE: &str = "application/merge-patch+json";
 impl Server {
     /// A leader over the same store, after a round of upkeep.
     async fn keeping(&self, change: impl FnOnce(&mut Config)) -> Self {
-        let configure = |config: &mut Config| {
-            config.all_keep_history = Arc::new(|| true);
-            change(config);
-        };
-        let server = self.member(self.store.clone(), configure).await;
+        let server = self.member(self.store.clone(), change).await;
         server.api.tend_history(true).await.unwrap();
         server
     }
@@ -245,19 +241,6 @@ async fn times_name_revisions_and_bound_the_history() {
     assert_eq!(page["oldest"], "1970-01-13T00:00:00.000Z");
     let off = small.keeping(|config| config.history.keep = Duration::ZERO).await;
     assert_eq!(off.get(HISTORY).await.code, 503);
-}
-
-#[tokio::test]
-async fn a_master_below_the_level_bounds_its_own_history() {
-    let server = server().await;
-    server.set(MAPS, "a", "1").await;
-    let lowered = |config: &mut Config| {
-        (config.all_keep_history, config.history.budget_bytes) = (Arc::new(|| false), 1)
-    };
-    let two = server.set(MAPS, "a", "2").await;
-    server.keeping(lowered).await.set(MAPS, "a", "3").await;
-    assert_eq!(server.get(HISTORY).await.ok()["oldestRevision"], two.to_string());
-    assert_eq!(server.changes("").await, ["update a"]);
 }
 
 #[tokio::test]

@@ -6,7 +6,6 @@ mod encodings;
 mod ephemeral;
 mod events;
 mod evictions;
-mod feature_level;
 mod features;
 mod quotas;
 mod ratcheting;

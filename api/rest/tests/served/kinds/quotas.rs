@@ -1,11 +1,9 @@
 //! Charges of quotas, without the controller that would correct them.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use api_json::{Value, json};
-use api_rest::Config;
 use futures::future::join_all;
 use futures::poll;
 use raft_state::store::Store;
@@ -17,17 +15,26 @@ use crate::server::Server;
 const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
 const SECRETS: &str = "/api/v1/namespaces/default/secrets";
 
-fn at_level(config: &mut Config, level: u32) {
-    config.all_know_atomic_writes = Arc::new(move || level >= 5);
-    config.all_know_charges = Arc::new(move || level >= 8);
-}
-
 async fn limit(server: &Server, name: &str, secrets: &str) {
     let status = json!({"hard": {"secrets": secrets}, "used": {"secrets": "0"}});
     let quota =
         json!({"metadata": {"name": name}, "spec": {"hard": status["hard"]}, "status": status});
     server.post(QUOTAS, &quota).await.ok();
     server.put(&format!("{QUOTAS}/{name}/status"), &quota).await.ok();
+}
+
+/// The forms of a quota: the state machine adds to the usage of the first. The second has an amount
+/// that it cannot add, so that the quota is written whole.
+const IS_WRITTEN_WHOLE: [bool; 2] = [false, true];
+
+async fn limit_in_form(server: &Server, secrets: &str, is_written_whole: bool) {
+    limit(server, "small", secrets).await;
+    if is_written_whole {
+        let path = format!("{QUOTAS}/small");
+        let mut quota = server.get(&path).await.ok();
+        quota["status"]["used"]["requests.cpu"] = "1e30".into();
+        server.put(&format!("{path}/status"), &quota).await.ok();
+    }
 }
 
 async fn used(server: &Server) -> Value {
@@ -71,12 +78,12 @@ async fn only_a_stored_object_is_charged() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lagging_master_cannot_take_room_that_is_gone() {
-    for level in [4, 5, 8] {
+    for is_written_whole in IS_WRITTEN_WHOLE {
         let store = Solo::new();
         let follower = FollowerStore::of(store.clone());
         let server = Server::over(store.clone(), store.clone()).await;
-        let lagging = server.member(follower.clone(), |config| at_level(config, level)).await;
-        limit(&server, "small", "2").await;
+        let lagging = server.member(follower.clone(), |_| {}).await;
+        limit_in_form(&server, "2", is_written_whole).await;
         assert_eq!(create(&lagging, "a", "").await, 201);
         follower.lag_at(store.snapshot());
         assert_eq!(create(&server, "b", "").await, 201);
@@ -85,8 +92,6 @@ async fn a_lagging_master_cannot_take_room_that_is_gone() {
             (server.get(&format!("{SECRETS}/c")).await.code.as_u16(), used(&server).await),
             (404, json!(["2"]))
         );
-        let quota = server.get("/api/v1/namespaces/default/resourcequotas/small").await.ok();
-        assert!(quota["metadata"]["annotations"].is_null(), "no charge is left pending");
     }
 }
 
@@ -106,7 +111,7 @@ async fn the_loser_of_the_last_place_is_refused_without_another_round() {
 
 #[tokio::test]
 async fn concurrent_writes_keep_their_own_answers() {
-    for level in [5, 8] {
+    for is_written_whole in IS_WRITTEN_WHOLE {
         for (names, codes, expected) in [
             (["a", "b", "c", "d", "e", "f"], [201, 201, 201, 201, 201, 403], "5"),
             (["a", "b", "a", "c", "c", "d"], [201, 201, 409, 201, 409, 201], "4"),
@@ -114,8 +119,8 @@ async fn concurrent_writes_keep_their_own_answers() {
             let store = Solo::new();
             let follower = FollowerStore::of(store.clone());
             let server = Server::over(store.clone(), store).await;
-            let server = server.member(follower.clone(), |config| at_level(config, level)).await;
-            limit(&server, "small", "5").await;
+            let server = server.member(follower.clone(), |_| {}).await;
+            limit_in_form(&server, "5", is_written_whole).await;
             let gate = follower.gate.lock().await;
             let mut writes = join_all(names.map(|name| create(&server, name, "")));
             assert!(poll!(&mut writes).is_pending());
@@ -123,7 +128,7 @@ async fn concurrent_writes_keep_their_own_answers() {
             assert_eq!(
                 (writes.await, used(&server).await),
                 (codes.into(), json!([expected])),
-                "level {level}"
+                "{is_written_whole}"
             );
         }
     }

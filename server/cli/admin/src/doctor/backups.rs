@@ -43,7 +43,7 @@ pub(super) fn check(
     let writer = if is_written_by_leader {
         Some(leader)
     } else {
-        reports().find(|report| backups.writer.as_ref() == Some(&report.name))
+        reports().find(|report| backups.writer == report.name)
     };
     match writer.and_then(|writer| Some((&writer.name, writer.backups.as_ref()?))) {
         Some((writer, written)) => {

@@ -31,10 +31,6 @@ impl TokenKeys for NoTokens {
     fn public(&self) -> &[PublicKey] {
         &[]
     }
-
-    fn all_know_es256(&self) -> bool {
-        true
-    }
 }
 
 /// Objects are named `plural/name`, and live in the namespace `test`.

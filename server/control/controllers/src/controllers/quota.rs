@@ -7,9 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use api_admission::quota::{
-    PENDING_CHARGES, Resources, Usage, abandoned_at_us, counts, depends_on_content,
-};
+use api_admission::quota::{Resources, Usage, abandoned_at_us, counts, depends_on_content};
 use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
@@ -34,8 +32,6 @@ const PAUSE_PER_OBJECT_US: i64 = 50;
 /// The count after changes that free no room is only a check, because admission has charged them.
 /// Most pods start within this time, and are then parsed once.
 const CHECK_DELAY_US: i64 = 5_000_000;
-/// No request lasts longer: a charge that is still pending belongs to a master that has died.
-const PENDING_LIMIT_US: i64 = 60_000_000;
 
 fn wakes(view: &View, change: &Change) -> Vec<Key> {
     if change.is(&CUSTOM_RESOURCE_DEFINITION) {
@@ -70,16 +66,12 @@ fn is_charged(before: &ResourceQuota, after: &ResourceQuota) -> bool {
     let used_before = Resources::from(before.status().used());
     let used = Resources::from(after.status().used());
     (before.spec(), before.status().hard()) == (after.spec(), after.status().hard())
-        && before.metadata().annotations() == after.metadata().annotations()
         && used_before.iter().all(|(name, amount)| used.get(name) >= Some(amount))
 }
 
 fn reconcile(view: &View, key: &Key, now: &Now) -> Plan {
     // From the state and not from the cache: the quota and the objects must be of one revision.
     let Some(quota) = view.read::<ResourceQuota>(key) else { return Plan::default() };
-    if quota.metadata().annotations().contains_key(PENDING_CHARGES) {
-        return await_charges(key, &quota, now);
-    }
     if let Some(intent) = new_limits(key, &quota) {
         return Plan::of(Some(intent));
     }
@@ -118,35 +110,6 @@ fn new_limits(key: &Key, quota: &ResourceQuota) -> Option<Intent> {
         at: None,
         patch: typed!(ResourceQuota { metadata: { uid }, status: { hard } }).into_json(),
     })
-}
-
-/// A version of a quota with pending charges, and since when it is known, by the steady clock.
-struct Pending {
-    at: Option<Revision>,
-    since_us: i64,
-}
-
-/// Counts nothing while charged objects are still being written, and drops the pending charges
-/// after [`PENDING_LIMIT_US`].
-fn await_charges(key: &Key, quota: &ResourceQuota, now: &Now) -> Plan {
-    let at: Option<Revision> = quota.metadata().resource_version().parse().ok();
-    let since_us = now
-        .recall::<Pending>()
-        .filter(|last| last.at == at)
-        .map_or(now.steady_us, |last| last.since_us);
-
-    let mut plan = Plan::default();
-    let left_us = since_us + PENDING_LIMIT_US - now.steady_us;
-    if left_us > 0 {
-        plan.again_at(now.wall_us + left_us);
-    } else {
-        let target = Target::of(&RESOURCE_QUOTA, &key.namespace, &key.name);
-        let patch =
-            typed!(ResourceQuota { metadata: { annotations: { PENDING_CHARGES => null } } });
-        plan.push(Intent::Patch { target, at, patch: patch.into_json() });
-    }
-    plan.remember(Pending { at, since_us });
-    plan
 }
 
 /// One count of a namespace for a quota.

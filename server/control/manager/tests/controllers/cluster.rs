@@ -68,10 +68,6 @@ impl TokenKeys for NoTokens {
     fn public(&self) -> &[PublicKey] {
         &[]
     }
-
-    fn all_know_es256(&self) -> bool {
-        true
-    }
 }
 
 #[derive(Clone, Copy, PartialEq)]

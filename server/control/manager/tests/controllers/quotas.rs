@@ -67,15 +67,3 @@ fn a_controller_gets_as_many_pods_as_fit() {
     cluster.pass(60);
     assert_eq!(cluster.names("pods").len(), 4);
 }
-
-#[test]
-fn a_pending_charge_stands_until_no_request_can_last() {
-    let cluster = Cluster::new();
-    cluster.create(QUOTA, json!({"spec": {"hard": {"pods": "2"}}}));
-    cluster.patch(QUOTA, json!({"metadata": {"annotations": {"trireme.io/pending-charges": "1"}}}));
-    cluster.set_status(QUOTA, json!({"used": {"pods": "1"}}));
-    cluster.pass(50);
-    assert_eq!(cluster.get(QUOTA)["status"]["used"]["pods"], "1");
-    cluster.pass(20);
-    assert_eq!(cluster.get(QUOTA)["status"]["used"]["pods"], "0");
-}

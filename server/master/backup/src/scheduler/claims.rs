@@ -12,7 +12,7 @@ use raft_state::store::StoreStatus;
 use crate::directory::Directory;
 use crate::name;
 
-/// The directory of claims, below the target. Earlier releases do not look into it.
+/// The directory of claims, below the target.
 const CLAIMS: &str = "claims";
 /// The last five rounds, a bit for each: a master on a slow disk may miss three.
 const RECENT_ROUNDS: u8 = 0b1_1111;

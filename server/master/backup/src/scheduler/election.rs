@@ -7,42 +7,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
-use futures::future::BoxFuture;
-use raft_state::store::{Member, MemberKind, StoreStatus};
-use tokio::time::timeout;
+use raft_state::store::{MemberKind, StoreStatus};
 
 use super::claims::Claims;
 use crate::plan::BackupContext;
-use crate::status::{BackupOperation, BackupReport};
+use crate::status::BackupOperation;
 use crate::target::BackupTarget;
 
 /// The pause between two rounds. A follower takes a directory over after four, so within ten
 /// seconds.
 const ROUND: Duration = Duration::from_secs(2);
-/// The time for TCP, TLS and a call to a distant leader.
-const ANSWER_LIMIT: Duration = Duration::from_secs(2);
-/// How often the leader is asked again for its report. A leader that has just started needs a
-/// moment to serve its API.
-const UNANSWERED_MAX: u32 = 3;
-
-/// Asks another member for its report; `None` if it makes no backups.
-pub type ReportFetcher =
-    Box<dyn Fn(Member) -> BoxFuture<'static, Result<Option<BackupReport>>> + Send + Sync>;
-
-/// Whether the leader's claim would show in a directory that it writes to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum LeaderRelease {
-    Unknown {
-        unanswered: u32,
-    },
-    WithClaims,
-    /// 0.4.0 or earlier, which expects to be the only writer.
-    WithoutClaims,
-}
 
 /// Runs until the store ends.
-pub(super) async fn run(context: Arc<BackupContext>, fetch_report: ReportFetcher) {
+pub(super) async fn run(context: Arc<BackupContext>) {
     let mut claims = match &context.plan.target {
         BackupTarget::Directory(directory) => Some(Claims::new(directory, &context.source.cluster)),
         BackupTarget::S3(_) => None,
@@ -58,18 +35,13 @@ pub(super) async fn run(context: Arc<BackupContext>, fetch_report: ReportFetcher
         tokio::select! {
             biased;
             changed = store.wait_for(has_changed) => if changed.is_err() { return },
-            never = elect(&context, &status, claims.as_mut(), &fetch_report) => never,
+            never = elect(&context, &status, claims.as_mut()) => never,
         }
     }
 }
 
 /// Keeps the writer current while the leader and the members stay the same.
-async fn elect(
-    context: &BackupContext,
-    status: &StoreStatus,
-    claims: Option<&mut Claims>,
-    fetch_report: &ReportFetcher,
-) -> ! {
+async fn elect(context: &BackupContext, status: &StoreStatus, claims: Option<&mut Claims>) -> ! {
     let member = |id: u64| status.members.iter().find(|member| member.id == id);
     let set_writer = |id: Option<u64>| {
         let name = id.and_then(member).map(|writer| writer.name.clone());
@@ -110,21 +82,8 @@ async fn elect(
         }
     };
 
-    let mut release = LeaderRelease::Unknown { unanswered: 0 };
     let mut is_first = true;
     loop {
-        if let Some(leader) = followed
-            && let LeaderRelease::Unknown { unanswered } = release
-        {
-            release = match timeout(ANSWER_LIMIT, fetch_report(leader.clone())).await {
-                Ok(Ok(Some(BackupReport { writer: None, .. }))) => LeaderRelease::WithoutClaims,
-                Ok(Err(_)) | Err(_) if unanswered < UNANSWERED_MAX => {
-                    LeaderRelease::Unknown { unanswered: unanswered + 1 }
-                }
-                _ => LeaderRelease::WithClaims,
-            };
-        }
-
         let exchanged = claims.exchange(status, status.leads || followed.is_some()).await;
         if exchanged.is_ok() && is_first {
             is_first = false;
@@ -135,11 +94,7 @@ async fn elect(
         {
             // The leader sorts first, then the lowest id.
             let writer = claims.live().chain([status.id]).min_by_key(|id| (*id != leader.id, *id));
-            match release {
-                LeaderRelease::WithoutClaims => set_writer(None),
-                LeaderRelease::Unknown { .. } if writer == Some(status.id) => {}
-                _ => set_writer(writer),
-            }
+            set_writer(writer);
         }
 
         let failure = exchanged

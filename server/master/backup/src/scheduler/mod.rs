@@ -15,7 +15,6 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use trireme_process::backup_socket::Request;
 
-pub use self::election::ReportFetcher;
 use crate::continuous::ContinuousBackup;
 use crate::plan::{BackupContext, BackupPlan};
 use crate::source::BackupSource;
@@ -41,7 +40,6 @@ impl BackupScheduler {
         plan: BackupPlan,
         place: String,
         status: Arc<BackupStatus>,
-        fetch_report: ReportFetcher,
     ) -> Self {
         status.set_plan(place, plan.every);
         let context = Arc::new(BackupContext {
@@ -55,7 +53,7 @@ impl BackupScheduler {
         });
 
         let mut periodic = JoinSet::new();
-        periodic.spawn(election::run(context.clone(), fetch_report));
+        periodic.spawn(election::run(context.clone()));
         periodic.spawn(probe::run(context.clone()));
         periodic.spawn(schedule::run(context.clone()));
 

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use trireme_backup::restore::RecoveredState;
 use trireme_backup::{
     BackupPlan, BackupReport, BackupScheduler, BackupSource, BackupStatus, BackupTarget, Location,
-    ReportFetcher, Retention, S3Args, StoreDisk, WallClock,
+    Retention, S3Args, StoreDisk, WallClock,
 };
 use trireme_pki::keyring::Keyring;
 
@@ -70,8 +70,6 @@ pub struct World {
     started: Instant,
     /// The masters take turns at this many directories.
     pub directories: usize,
-    /// Whether the leader reports as 0.4.0 does.
-    pub has_old_leader: bool,
     continuous_bytes: u64,
     pub kept: usize,
 }
@@ -138,7 +136,6 @@ impl World {
             keyrings: vec![Arc::new(Keyring::generate().unwrap())],
             stepped_us: Arc::default(),
             has_damage: false,
-            has_old_leader: false,
             may_be_ambiguous: false,
             store_disk: StoreDisk::default(),
             started: Instant::now(),
@@ -272,20 +269,8 @@ impl World {
             clock: WallClock::new(self.clock()),
         };
         let status = Arc::<BackupStatus>::default();
-        let report = BackupReport {
-            writer: (!self.has_old_leader).then(String::new),
-            ..BackupReport::default()
-        };
-        let fetch: ReportFetcher =
-            Box::new(move |_| Box::pin(std::future::ready(Ok(Some(report.clone())))));
-        let scheduler = BackupScheduler::start(
-            store.clone(),
-            source,
-            plan,
-            String::new(),
-            status.clone(),
-            fetch,
-        );
+        let scheduler =
+            BackupScheduler::start(store.clone(), source, plan, String::new(), status.clone());
         self.cluster.masters.insert(index, Master { store, scheduler, status });
     }
 
@@ -366,7 +351,7 @@ impl World {
     /// The report of the master that writes to this one's directory.
     pub fn writers_report(&self, index: usize) -> Option<BackupReport> {
         let report = |index: usize| self.cluster.masters.get(&index)?.status.report();
-        report(report(index)?.writer?.parse().ok()?)
+        report(report(index)?.writer.parse().ok()?)
     }
 
     /// Copies the directories of these masters into one.

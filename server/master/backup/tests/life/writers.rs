@@ -18,12 +18,7 @@ async fn start(directories: usize) -> World {
 
 /// The writer that each master names.
 fn writers(world: &World) -> Vec<String> {
-    world
-        .cluster
-        .masters
-        .values()
-        .map(|master| master.status.report().unwrap().writer.unwrap())
-        .collect()
+    world.cluster.masters.values().map(|master| master.status.report().unwrap().writer).collect()
 }
 
 async fn check_writers_stay(world: &mut World, expected: &[&str]) {
@@ -61,14 +56,6 @@ async fn copies_between_directories_stop_no_writer() {
         copy_directory(&world, 1, 0);
         check_writers_stay(&mut world, &["0", "1", "2"]).await;
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn no_follower_writes_under_a_leader_without_claims() {
-    let mut world = start(MASTERS).await;
-    world.has_old_leader = true;
-    world.keep_one_chain();
-    check_writers_stay(&mut world, &["0", "", ""]).await;
 }
 
 #[tokio::test(start_paused = true)]

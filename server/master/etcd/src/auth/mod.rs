@@ -30,13 +30,7 @@ use self::roles::ROOT;
 use crate::EtcdApi;
 use crate::dispatch::{RawMessage, unary};
 use crate::grpc::Body;
-use crate::status::{Code, Status};
-
-/// Members with an earlier build do not check permissions.
-const NOT_UPGRADED: Status = Status::fixed(
-    Code::Unavailable,
-    "etcdserver: authentication can be enabled once all members are of one release",
-);
+use crate::status::Status;
 
 impl EtcdApi {
     pub(crate) async fn auth_call(
@@ -79,10 +73,6 @@ impl EtcdApi {
     }
 
     async fn auth_enable(&self, deadline: Instant) -> Result<pb::AuthEnableResponse, Status> {
-        if !self.member.is_upgraded().await {
-            return Err(NOT_UPGRADED);
-        }
-
         let header = self.change_users(deadline, |store| {
             let root = users::find(store, ROOT).map_err(|_| Status::ROOT_USER_MISSING)?;
             if !root.roles.iter().any(|role| role == ROOT) {

@@ -127,14 +127,6 @@ async fn report_of(master: &MasterStatus, member: Member, query: &ClusterQuery) 
     ask(master.client(&member.api_address), member, query).await
 }
 
-/// Lets this master's backup scheduler ask other members about their backups.
-pub fn backup_report_fetcher(master: Arc<MasterStatus>) -> trireme_backup::ReportFetcher {
-    Box::new(move |member| {
-        let client = master.client(&member.api_address);
-        Box::pin(async move { Ok(get::<MasterReport>(&client?, report::PATH).await?.backups) })
-    })
-}
-
 /// Adds another member's report, or why there is none.
 pub(super) async fn ask(
     client: Result<Client, api_kube::Error>,

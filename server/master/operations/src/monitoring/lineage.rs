@@ -1,7 +1,7 @@
 //! The lineage route, by which nodes and masters tell clusters apart, and the leader's search for
 //! other clusters.
 //!
-//! GET needs no certificate: a node takes a refusal for an earlier release, and would then use a
+//! GET needs no certificate: a node takes a refusal for kube-apiserver's, and would then use a
 //! cluster that has revoked it.
 
 use std::sync::Arc;

@@ -121,7 +121,7 @@ impl MasterReport {
     /// Whether this master is the writer of its backup location.
     pub fn writes_backups(&self) -> bool {
         let Some(backups) = &self.backups else { return false };
-        self.leads || backups.writer.as_ref() == Some(&self.name)
+        self.leads || backups.writer == self.name
     }
 }
 

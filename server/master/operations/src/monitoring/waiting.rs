@@ -49,7 +49,7 @@ async fn refuse(request: Request) -> Response {
     )
 }
 
-/// An error, so that a master of an earlier release does not count this one as running.
+/// An error, so that nobody counts this one as running.
 async fn master_report(State(master): State<Arc<WaitingMaster>>) -> (StatusCode, Json<Value>) {
     let status = json!({
         "kind": "Status",

@@ -203,9 +203,8 @@ impl v1::cluster_server::Cluster for Service {
         &self,
         request: Request<v1::RevokeRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
-        let note = revocations::revoke(&self.node, request.get_ref(), deadline(request.metadata()))
-            .await?;
-        Ok(Response::new(v1::ChangeResponse { note }))
+        revocations::revoke(&self.node, request.get_ref(), deadline(request.metadata())).await?;
+        Ok(Response::new(v1::ChangeResponse::default()))
     }
 
     async fn list_revocations(

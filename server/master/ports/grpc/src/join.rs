@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api_proto::v1;
-use raft_node::{Certificate, Feature, Node, RejoinRefusal};
+use raft_node::{Certificate, Node, RejoinRefusal};
 use raft_state::store::{Member, MemberKind, ReadLevel, Store};
 use raft_state::{
     ClusterMetadata, Command, JoinToken, MetadataRecord, Outcome, Revocation, RevocationKind,
@@ -225,22 +225,15 @@ impl CheckedToken {
         let id = self.presented.id.clone();
         let unused = self.presented.hash();
         let used = || denied("the token has been used");
-        let command = match self.stored.hash {
-            hash if hash == claimed => return Ok(()),
-            hash if hash != unused => return Err(used()),
-            _ if node.levels().allow(Feature::Revocations) => {
-                Command::ClaimJoinToken { id, unused, claimed }
-            }
-            // Earlier builds refuse the token afterwards too. Only two joins at the same instant
-            // can both pass.
-            _ => Command::JoinToken {
-                id,
-                token: Some(JoinToken { hash: claimed, ..self.stored.clone() }),
-            },
-        };
+        if self.stored.hash == claimed {
+            return Ok(());
+        }
+        if self.stored.hash != unused {
+            return Err(used());
+        }
 
         let outcomes = node
-            .propose(vec![command], until)
+            .propose(vec![Command::ClaimJoinToken { id, unused, claimed }], until)
             .await
             .map_err(|error| status::from_repeatable_propose_error(&error))?;
         if outcomes == [Outcome::JoinTokenSet] { Ok(()) } else { Err(used()) }

@@ -59,7 +59,6 @@ impl RestCall {
             headers.remove(name);
         }
         extensions.remove::<api_rest::LongQuery>();
-        extensions.insert(api_rest::request_id::Required);
 
         let request = Self {
             headers,

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use api_proto::v1;
-use raft_node::{Certificate, Feature, Node};
+use raft_node::{Certificate, Node};
 use raft_state::store::{ReadLevel, Store};
 use raft_state::{MetadataRecord, Revocation, RevocationKind};
 use tonic::Status;
@@ -18,12 +18,12 @@ const NAMES_MAX: usize = 1000;
 /// characters at most.
 const NAME_BYTES_MAX: usize = 1024;
 
-/// Stores revocations. Returns a note if some master may not enforce them.
+/// Stores revocations.
 pub(super) async fn revoke(
     node: &Node,
     request: &v1::RevokeRequest,
     until: Instant,
-) -> Result<String, Status> {
+) -> Result<(), Status> {
     let v1::RevokeRequest { serials, users } = request;
     if !(1..=NAMES_MAX).contains(&(serials.len() + users.len())) {
         return Err(Status::invalid_argument(format!(
@@ -54,12 +54,7 @@ pub(super) async fn revoke(
     node.propose(commands, until)
         .await
         .map_err(|error| status::from_repeatable_propose_error(&error))?;
-
-    if node.levels().allow_once_known(Feature::Revocations).await {
-        return Ok(String::new());
-    }
-    let note = "a master may be down or of an earlier build: it refuses revoked certificates once it runs this build";
-    Ok(note.to_owned())
+    Ok(())
 }
 
 /// The revocations that are in force.

@@ -41,7 +41,6 @@ const TTL_MIN_S: i64 = 2;
 const TTL_MAX_S: i64 = 9_000_000_000;
 
 pub(super) struct Service {
-    node: Arc<Node>,
     keyring: Arc<dyn Keyring>,
     store: Arc<dyn Store>,
     registry_is_free: bool,
@@ -49,7 +48,7 @@ pub(super) struct Service {
 
 impl Service {
     pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool) -> Self {
-        Self { store: api_rest::quorum::fail_fast(node.clone()), node, keyring, registry_is_free }
+        Self { store: api_rest::quorum::fail_fast(node), keyring, registry_is_free }
     }
 
     /// The id of a call's lease, if the caller may use it.
@@ -235,7 +234,7 @@ impl v1::store_server::Store for Service {
         let write = StoreWrite::of("Txn", &request, &*self.keyring)?;
         let account = account(request.extensions());
         let caller = Caller::of(request.extensions())?;
-        // Clients of release 0.2 send no id, and would take a part of a range for the whole.
+        // A program on the bare protocol sends no id, and would take a part of a range for all.
         let room = if write.id.is_some() { txn::ENTRY_BYTES_MAX } else { usize::MAX };
         let txn = txn::read(request.into_inner()).map_err(mark_not_applied)?;
         caller.check_txn(&txn, || self.store.snapshot())?;
@@ -245,8 +244,7 @@ impl v1::store_server::Store for Service {
         }
 
         let command = Command::EtcdTxn(txn.clone());
-        let (outcome, record) =
-            write.propose(&self.node, &*self.store, command, String::new()).await?;
+        let (outcome, record) = write.propose(&*self.store, command, String::new()).await?;
         let Outcome::Txn { revision, succeeded, mut responses } = outcome else {
             return Err(unexpected(&outcome));
         };
@@ -288,7 +286,7 @@ impl v1::store_server::Store for Service {
         let command = Command::LeaseGrant { id, ttl_s };
         let proposed = Instant::now();
         let until = deadline(request.metadata());
-        let (_, record) = write.propose(&self.node, &*self.store, command, id.to_string()).await?;
+        let (_, record) = write.propose(&*self.store, command, id.to_string()).await?;
         // The record of a request id has the lease of the first attempt.
         let granted = record.and_then(|first| first.note.parse().ok()).unwrap_or(id);
 
@@ -331,7 +329,7 @@ impl v1::store_server::Store for Service {
     ) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
         let write = StoreWrite::of("RevokeLease", &request, &*self.keyring)?;
         let command = Command::LeaseRevoke { id: self.check_lease(KeyVerb::Write, &request)? };
-        match write.propose(&self.node, &*self.store, command, String::new()).await?.0 {
+        match write.propose(&*self.store, command, String::new()).await?.0 {
             Outcome::LeaseEnded { revision, deleted } => {
                 Ok(Response::new(v1::RevokeLeaseResponse { revision, deleted }))
             }

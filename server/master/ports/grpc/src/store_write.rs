@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use api_rest::request_id::{self, IdForms};
-use raft_node::{Feature, Node};
 use raft_state::store::Store;
 use raft_state::{Command, Keyring, Outcome, Refusal, RequestRecord};
 use tonic::{Request, Status};
@@ -45,20 +44,15 @@ impl StoreWrite {
     /// id, which has that attempt's note.
     pub(super) async fn propose(
         &self,
-        node: &Node,
         store: &dyn Store,
         mut command: Command,
         note: String,
     ) -> Result<(Outcome, Option<Arc<RequestRecord>>), Status> {
         let mut record = None;
         if let Some(id) = &self.id {
-            if !node.levels().allow_once_known(Feature::RequestIds).await {
-                return Err(refusal(request_id::unsupported()));
-            }
             // A store that has become full would refuse the proposal of a retry.
             record = request_id::find(store, id).map_err(refusal)?;
-            let id = id.to_record(node.levels().allow(Feature::KeyedRequestIds));
-            command = Command::Identified(id, note, Box::new(command));
+            command = Command::Identified(id.to_record(), note, Box::new(command));
         }
 
         // A failed precondition means that the id has a record, which holds the outcome.

@@ -45,12 +45,8 @@ impl TimerTransfer {
             .members
             .iter()
             .find(|member| Some(member.id) == status.leader && member.id != status.id)?;
-        match self.masters.client(&leader.api_address).ok()?.get(PATH).await {
-            Ok(ages) => Some(api_json::from_value(ages).unwrap_or_default()),
-            // A leader of an earlier release does not have the path.
-            Err(error) if matches!(error.code(), 403 | 404) => Some(Vec::new()),
-            Err(_) => None,
-        }
+        let ages = self.masters.client(&leader.api_address).ok()?.get(PATH).await.ok()?;
+        Some(api_json::from_value(ages).unwrap_or_default())
     }
 
     /// Waits until another master asks.

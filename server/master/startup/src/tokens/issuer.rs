@@ -35,8 +35,8 @@ pub struct Args {
     /// cluster]
     #[arg(long = "service-account-key-file", value_name = "FILE")]
     key_files: Vec<PathBuf>,
-    /// Use kube-apiserver's key IDs in new ServiceAccount tokens. Set on all masters an hour before
-    /// `trireme export`. Releases below feature level 7 refuse such tokens. [scope: cluster]
+    /// Use kube-apiserver's key IDs in new ServiceAccount tokens at feature level 12 too. From level
+    /// 13 on, they always have them. [scope: cluster]
     #[arg(long, action = clap::ArgAction::Set, default_value_t = false, value_name = "BOOL", env = "TRIREME_KUBERNETES_KEY_IDS")]
     pub kubernetes_key_ids: bool,
 }

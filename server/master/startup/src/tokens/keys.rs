@@ -6,9 +6,6 @@
 
 use anyhow::{Context, Result, ensure};
 use api_rest::token::{self, Algorithm, PublicKey};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use raft_node::Feature;
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::PublicKeyComponents;
@@ -17,32 +14,28 @@ use aws_lc_rs::signature::{
     Ed25519KeyPair, KeyPair, RSA_PKCS1_2048_8192_SHA256, RSA_PKCS1_SHA256, RsaKeyPair,
     UnparsedPublicKey,
 };
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use trireme_pki::keyring::Keyring;
 use trireme_pki::kubernetes_keys::{derived_token_keys, key_id};
 use trireme_pki::public_keys::PublicKeys;
 
-/// Whether all masters have a feature.
-type IsKnown = Box<dyn Fn(Feature) -> bool + Send + Sync>;
-
-/// All builds of this level know ES256 keys by Kubernetes' ids too. Some of the level below do not.
-const KUBERNETES_IDS: Feature = Feature::History;
+/// Whether new tokens name a derived key by Kubernetes' id, which is all that kube-apiserver knows.
+type UsesKubernetesIds = Box<dyn Fn() -> bool + Send + Sync>;
 
 /// The signing keys: an inherited one; the ES256 keys under Kubernetes' ids; the same under the ids
-/// of earlier builds; Ed25519.
+/// of feature level 12; Ed25519. Tokens in Secrets never expire, so all of them verify for good.
 pub struct DerivedTokenKeys {
     pairs: Vec<SigningKey>,
     /// Their public keys, in the same order.
     public: Vec<PublicKey>,
-    /// The position of the first key with an id of earlier builds.
+    /// The position of the first key with an id of feature level 12.
     first_earlier: usize,
     has_inherited: bool,
-    /// Off by default: the release `85543dd` knows only its own ids, kube-apiserver only
-    /// Kubernetes', and a token has one.
-    prefers_kubernetes_ids: bool,
     /// The public keys of other signers.
     external: PublicKeys,
     random: SystemRandom,
-    all_know: IsKnown,
+    uses_kubernetes_ids: UsesKubernetesIds,
 }
 
 enum SigningKey {
@@ -60,14 +53,13 @@ impl DerivedTokenKeys {
     pub fn from_keyring(
         keyring: &Keyring,
         inherited: Option<&rcgen::KeyPair>,
-        all_know: IsKnown,
+        uses_kubernetes_ids: UsesKubernetesIds,
     ) -> Result<Self> {
-        let random = SystemRandom::new();
         let derived = derived_token_keys(keyring)?;
         let ids: Vec<String> = inherited.into_iter().chain(&derived).map(key_id).collect();
-        // The derived keys come twice: with Kubernetes' ids, and with the ids of earlier builds.
+        // The derived keys come twice: with Kubernetes' ids, and with those of feature level 12.
         let keys = inherited.into_iter().chain(&derived).chain(&derived);
-        let mut pairs = keys.map(|key| SigningKey::of(key, &random)).collect::<Result<Vec<_>>>()?;
+        let mut pairs = keys.map(SigningKey::of).collect::<Result<Vec<_>>>()?;
         for seed in keyring.derived("service account tokens")? {
             let pair = Ed25519KeyPair::from_seed_unchecked(&seed)
                 .ok()
@@ -85,22 +77,15 @@ impl DerivedTokenKeys {
             public,
             first_earlier: ids.len(),
             has_inherited: inherited.is_some(),
-            prefers_kubernetes_ids: false,
             external: PublicKeys::default(),
-            random,
-            all_know,
+            random: SystemRandom::new(),
+            uses_kubernetes_ids,
         })
     }
 
     /// Also accepts what these keys have signed.
     pub fn with_external(self, external: PublicKeys) -> Self {
         Self { external, ..self }
-    }
-
-    /// Sets whether new tokens name a derived key by Kubernetes' id, as soon as all masters know
-    /// it.
-    pub fn with_kubernetes_ids(self, prefers_kubernetes_ids: bool) -> Self {
-        Self { prefers_kubernetes_ids, ..self }
     }
 
     fn pair(&self, key_id: &str) -> Option<&SigningKey> {
@@ -110,17 +95,13 @@ impl DerivedTokenKeys {
 }
 
 impl SigningKey {
-    fn of(key: &rcgen::KeyPair, random: &SystemRandom) -> Result<Self> {
+    fn of(key: &rcgen::KeyPair) -> Result<Self> {
         if let Ok(pair) = RsaKeyPair::from_pkcs8(key.serialized_der()) {
-            let exponent = PublicKeyComponents::<Vec<u8>>::from(pair.public()).e;
+            let exponent = PublicKeyComponents::<Vec<u8>>::from(pair.public_key()).e;
             ensure!(exponent == [1, 0, 1], "the exponent of sa.key is not 65537");
             return Ok(Self::Rs256(pair));
         }
-        let pair = EcdsaKeyPair::from_pkcs8(
-            &ECDSA_P256_SHA256_FIXED_SIGNING,
-            key.serialized_der(),
-            random,
-        );
+        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, key.serialized_der());
         pair.ok().map(Self::Es256).context("sa.key is neither RSA nor on P-256")
     }
 
@@ -130,7 +111,7 @@ impl SigningKey {
             Self::Es256(pair) => (Algorithm::Es256, pair.public_key().as_ref()[1..].to_vec()),
             Self::EdDsa(pair) => (Algorithm::EdDsa, pair.public_key().as_ref().to_vec()),
             Self::Rs256(pair) => {
-                (Algorithm::Rs256, PublicKeyComponents::<Vec<u8>>::from(pair.public()).n)
+                (Algorithm::Rs256, PublicKeyComponents::<Vec<u8>>::from(pair.public_key()).n)
             }
         };
         let id = id.cloned().unwrap_or_else(|| URL_SAFE_NO_PAD.encode(digest(&SHA256, &bytes)));
@@ -146,7 +127,7 @@ impl token::TokenKeys for DerivedTokenKeys {
             }
             SigningKey::EdDsa(pair) => Ok(pair.sign(message).as_ref().to_vec()),
             SigningKey::Rs256(pair) => {
-                let mut signature = vec![0; pair.public().modulus_len()];
+                let mut signature = vec![0; pair.public_modulus_len()];
                 pair.sign(&RSA_PKCS1_SHA256, &self.random, message, &mut signature)
                     .map(|()| signature)
             }
@@ -163,7 +144,7 @@ impl token::TokenKeys for DerivedTokenKeys {
                 UnparsedPublicKey::new(&ED25519, pair.public_key().as_ref())
             }
             Some(SigningKey::Rs256(pair)) => {
-                UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public().as_ref())
+                UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public_key().as_ref())
             }
             None => return false,
         };
@@ -171,11 +152,8 @@ impl token::TokenKeys for DerivedTokenKeys {
     }
 
     fn signing_key(&self) -> Option<&PublicKey> {
-        if self.has_inherited || (self.prefers_kubernetes_ids && (self.all_know)(KUBERNETES_IDS)) {
-            return self.public.first();
-        }
-        let algorithm = if self.all_know_es256() { Algorithm::Es256 } else { Algorithm::EdDsa };
-        self.public[self.first_earlier..].iter().find(|key| key.algorithm == algorithm)
+        let is_first = self.has_inherited || (self.uses_kubernetes_ids)();
+        self.public.get(if is_first { 0 } else { self.first_earlier })
     }
 
     fn verify_external(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
@@ -184,10 +162,6 @@ impl token::TokenKeys for DerivedTokenKeys {
 
     fn public(&self) -> &[PublicKey] {
         &self.public
-    }
-
-    fn all_know_es256(&self) -> bool {
-        self.has_inherited || (self.all_know)(Feature::SharedTokens)
     }
 }
 
@@ -202,7 +176,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let keys = |name: &str| {
             let keyring = Keyring::open_or_generate(&directory.path().join(name)).unwrap();
-            DerivedTokenKeys::from_keyring(&keyring, None, Box::new(|_| true)).unwrap()
+            DerivedTokenKeys::from_keyring(&keyring, None, Box::new(|| true)).unwrap()
         };
         let (one, same, other) = (keys("a"), keys("a"), keys("b"));
         assert_eq!(one.public(), same.public());
@@ -220,43 +194,31 @@ mod tests {
     }
 
     #[test]
-    fn new_tokens_name_a_key_that_all_masters_know() {
+    fn new_tokens_name_their_key_as_asked() {
         let (keyring, inherited) =
             (Keyring::generate().unwrap(), trireme_pki::generate_key().unwrap());
-        let signer = |level: Feature, inherited, is_asked| {
-            let keys = DerivedTokenKeys::from_keyring(
-                &keyring,
-                inherited,
-                Box::new(move |it| it <= level),
-            )
-            .unwrap();
-            let keys = keys.with_kubernetes_ids(is_asked);
+        let signer = |inherited, uses_kubernetes_ids: bool| {
+            let uses = Box::new(move || uses_kubernetes_ids);
+            let keys = DerivedTokenKeys::from_keyring(&keyring, inherited, uses).unwrap();
             let key = keys.signing_key().unwrap();
-            (keys.public().iter().position(|it| it == key).unwrap(), key.id.clone())
+            assert_eq!(key.algorithm, Algorithm::Es256);
+            key.id.clone()
         };
-        assert_eq!(signer(Feature::Plain, None, true).0, 2);
-        assert_eq!(signer(Feature::AtomicObjects, None, true).0, 1);
-        assert_eq!(signer(Feature::Revocations, None, true).0, 1);
-        assert_eq!(
-            signer(KUBERNETES_IDS, None, true).1,
-            key_id(&derived_token_keys(&keyring).unwrap()[0])
-        );
-        assert_eq!(signer(KUBERNETES_IDS, None, false).0, 1);
-        assert_eq!(signer(Feature::Plain, Some(&inherited), false).1, key_id(&inherited));
+        let kubernetes_id = key_id(&derived_token_keys(&keyring).unwrap()[0]);
+        assert_eq!(signer(None, true), kubernetes_id);
+        assert_ne!(signer(None, false), kubernetes_id);
+        assert_eq!(signer(Some(&inherited), false), key_id(&inherited));
     }
 
-    /// Tokens of earlier builds must stay good.
+    /// Stored tokens must stay good.
     #[test]
     fn a_keyring_has_the_same_keys_in_every_build() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("keys");
         std::fs::write(&path, "1 AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA=\n").unwrap();
-        let keys = DerivedTokenKeys::from_keyring(
-            &Keyring::open(&path).unwrap(),
-            None,
-            Box::new(|_| true),
-        )
-        .unwrap();
+        let keys =
+            DerivedTokenKeys::from_keyring(&Keyring::open(&path).unwrap(), None, Box::new(|| true))
+                .unwrap();
         let ids: Vec<&str> = keys.public().iter().map(|key| &*key.id).collect();
         let (es256, ed25519) = (
             "pITvhZQcb58w0FPeyzXkI8zDT-CR4MupKMKNZQQrOAo",
