@@ -326,7 +326,7 @@ unset_settings() {
   local name
   for name in $(compgen -e); do
     case $name in
-      TRIREME_TEST_* | TRIREME_*SEED* | TRIREME_RECORD* | TRIREME_*RELEASES | TRIREME_BIN | TRIREME_PEERS | TRIREME_PREVIOUS | TRIREME_DIST) ;;
+      TRIREME_TEST_* | TRIREME_*SEED* | TRIREME_RECORD* | TRIREME_*PREVIOUS | TRIREME_BIN | TRIREME_PEERS | TRIREME_DIST) ;;
       TRIREME_CHARTS | TRIREME_CHECK_PERF | TRIREME_COMMIT | TRIREME_GOLDEN | TRIREME_IMPORT_PODS | TRIREME_KUBECTL | TRIREME_LOG) ;;
       TRIREME_OUTER_WRAPPER | TRIREME_PLANTED_BUG | TRIREME_PYTHON | TRIREME_SCREENSHOTS) ;;
       TRIREME_* | KUBECONFIG | OTEL_* | ETCD_* | ETCDCTL_*) say "the tests ignore $name"; unset "$name" ;;
@@ -431,7 +431,7 @@ test_all() {
   start_in_idle_time compile_tests > >(show_progress) 2>&1
   step "real containers and their network, on two nodes" tests/machines/main.py test
   step "a restore on an installed machine" tests/machines/main.py lifecycle test_a_lost_machine_returns_with_its_database
-  # With a binary of 0.5.0, this seed upgrades five masters one by one, and adds two removed ones again.
+  # With the previous release, this seed upgrades five masters one by one, and adds two removed ones again.
   step "Compose: the manual's steps, and a walk" tests/compose/main.py manual upgrade walk --seed 9
   step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
   wait "$idle"
@@ -516,7 +516,7 @@ cmd_nightly() {
 attempt() { step "$*" "$@"; }
 
 nightly_suite() {
-  export TRIREME_BUILD_RELEASES=1
+  export TRIREME_BUILD_PREVIOUS=1
   test_tools "${test_packages[@]}"
   export_tools --peers etcd etcdctl etcdutl
   attempt env TRIREME_TEST_{LONG,GO,CLIENTS}=1 {PROPTEST_RNG,TRIREME_DAMAGE,TRIREME_BACKUP}_SEED="$seed" \
@@ -559,7 +559,7 @@ nightly_chaos() {
   attempt ./x chaos --seed "$seed" --lasting 5
   attempt ./x chaos nodes --seed "$seed"
   attempt ./x planted
-  attempt env TRIREME_BUILD_RELEASES=1 ./x compose chaos registry
+  attempt env TRIREME_BUILD_PREVIOUS=1 ./x compose chaos registry
 }
 
 nightly_fuzz() {
@@ -569,11 +569,11 @@ nightly_fuzz() {
   done
 }
 
-nightly_lifecycle() { attempt env TRIREME_BUILD_RELEASES=1 TRIREME_SETTINGS_SEED="$seed" ./x machines lifecycle; }
+nightly_lifecycle() { attempt env TRIREME_BUILD_PREVIOUS=1 TRIREME_SETTINGS_SEED="$seed" ./x machines lifecycle; }
 
 nightly_application() {
-  attempt env TRIREME_BUILD_RELEASES=1 ./x machines application --seed "$seed"
-  # That run installs the last release. This one has today's joins and volumes.
+  attempt env TRIREME_BUILD_PREVIOUS=1 ./x machines application --seed "$seed"
+  # That run installs the previous release. This one has today's joins and volumes.
   attempt ./x machines application --seed "$seed" restart cut-primary undo restore
 }
 
@@ -602,7 +602,7 @@ nightly_etcd() { attempt ./x etcd; }
 nightly_clients() {
   ensure_packages '/usr/lib/postgresql/*/bin/postgres:postgresql'
   attempt ./x clients
-  attempt env TRIREME_BUILD_RELEASES=1 ./x compose demo walk --seed "$seed" --walks 5
+  attempt env TRIREME_BUILD_PREVIOUS=1 ./x compose demo walk --seed "$seed" --walks 5
 }
 
 nightly_charts() {
@@ -735,9 +735,9 @@ prepare_comparison() {
 cmd_machines() {
   has python3 && has ip && has pgrep || apt python3 iproute2 procps
   if [ "${1:-}" != in ] && asks_for_help "$@"; then exec tests/machines/main.py "$@"; fi
-  case ${1:-} in test | lifecycle | application | footprint | migrate | conformance | compare | up | bench) choose_binary ;; esac
+  case ${1:-} in test | lifecycle | record | application | footprint | migrate | conformance | compare | up | bench) choose_binary ;; esac
   if [ "${1:-}" = test ]; then test_tools "${node_packages[@]}"; fi
-  case ${1:-} in lifecycle | application | footprint | migrate) test_tools "${test_packages[@]}" ;; esac
+  case ${1:-} in lifecycle | record | application | footprint | migrate) test_tools "${test_packages[@]}" ;; esac
   tests/machines/main.py "$@"
 }
 

@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Earlier releases are built from the history.
+          # The previous release is built from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
@@ -33,6 +33,6 @@ jobs:
           restore-keys: ci-
       - run: .ci/run
         env:
-          TRIREME_BUILD_RELEASES: 1
+          TRIREME_BUILD_PREVIOUS: 1
       - if: always()
         run: df -h .

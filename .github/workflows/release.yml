@@ -59,7 +59,7 @@ jobs:
     env:
       TRIREME_BIN: target/artifact/trireme
       TRIREME_DIST: target/dist
-      TRIREME_BUILD_RELEASES: 1
+      TRIREME_BUILD_PREVIOUS: 1
       TRIREME_TEST_CLIENTS: 1
     steps:
       - uses: actions/checkout@v5

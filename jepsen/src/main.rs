@@ -244,15 +244,6 @@ fn require(nemeses: &[&'static Nemesis], site: &dyn Site, disks: bool) -> Result
 /// Keeps the workloads that this binary can serve; prints which it cannot.
 fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static Workload> {
     workloads.retain(|workload| {
-        if std::env::var_os("TRIREME_PREVIOUS").is_some()
-            && ["rbac", "quota", "crds", "history", "undo"].contains(&workload.name)
-        {
-            tests_skip::skip(format_args!(
-                "workload {}: the build of TRIREME_PREVIOUS may lack it",
-                workload.name
-            ));
-            return false;
-        }
         let possible = !workload.uses_etcd || etcd;
         if !possible {
             tests_skip::skip(format_args!(

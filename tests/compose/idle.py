@@ -26,7 +26,7 @@ def usage() -> tuple[float, int]:
 
 
 def measure(has_release: bool, project: Project) -> None:
-    for version in ["0.5.0", "dev"] if has_release else ["dev"]:
+    for version in ["previous", "dev"] if has_release else ["dev"]:
         project.check_out(version)
         begun = time.monotonic()
         project.start()

@@ -31,11 +31,6 @@ PARTS = ("manual", "upgrade", "walk", "demo", "idle", "chaos", "registry")
 ISOLATED = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-c", '"$@"; exit', "bash"]
 
 
-def released_binary() -> str | None:
-    binaries = filter(None, os.environ.get("TRIREME_RELEASES", "").split(":"))
-    return next((binary for binary in binaries if "0.5.0" in shell(f"'{binary}' --version")), None)
-
-
 def passes(name: str, test: Callable[[Project], object]) -> bool:
     print(f"== {name}", flush=True)
     project = Project()
@@ -54,10 +49,10 @@ def passes(name: str, test: Callable[[Project], object]) -> bool:
 
 def run(parts: list[str], seeds: range) -> bool:
     engine.build_image("trireme:dev", os.environ["TRIREME_BIN"])
-    if released := released_binary():
-        engine.build_image("trireme:0.5.0", released)
+    if released := os.environ.get("TRIREME_PREVIOUS"):
+        engine.build_image("trireme:previous", released)
     else:
-        results.skip("compose from 0.5.0", "no earlier release in TRIREME_RELEASES or TRIREME_PREVIOUS")
+        results.skip("compose from the previous release", "TRIREME_PREVIOUS does not name the previous release")
 
     tests: dict[str, Callable[[Project], object]] = {
         "manual": manual.test,
@@ -98,7 +93,7 @@ def main() -> None:
         results.skip("compose", "docker-compose is older than version 2")
         return
     with tempfile.TemporaryDirectory(prefix="trireme-compose-") as work:
-        kept = ("PATH", "TRIREME_CHAOS", "TRIREME_RELEASES", results.VARIABLE)
+        kept = ("PATH", "TRIREME_CHAOS", "TRIREME_PREVIOUS", results.VARIABLE)
         variables = {name: value for name, value in os.environ.items() if name in kept}
         variables |= {"HOME": work, "TMPDIR": work, "TRIREME_BIN": str(Path(os.environ["TRIREME_BIN"]).resolve())}
         command = [*ISOLATED, sys.executable, "-Bu", __file__, "--inside", *sys.argv[1:]]

@@ -23,7 +23,7 @@ class Project:
         self._client: Client | None = None
 
     def check_out(self, version: str) -> None:
-        """Takes the Compose file and the image of a release, or of `dev`."""
+        """Takes the Compose file and the image of `previous`, which is the previous release, or of `dev`."""
         source = "docker-compose.yml" if version == "dev" else f"tests/compose/compose-{version}.yml"
         shutil.copy(TREE / source, "docker-compose.yml")
         self.use_image(version)

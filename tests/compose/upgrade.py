@@ -1,6 +1,6 @@
-"""Today's Compose file with the image of 0.5.0: after `git pull` without a build, and to go back."""
+"""Today's Compose file with the previous release's image: after `git pull` without a build, and to go back."""
 
-from commands import shell
+from commands import shell, wait_for
 from project import Project
 from walk import RUN_POD
 
@@ -16,12 +16,27 @@ def switch_to(project: Project, version: str) -> None:
         assert (container["Config"]["Image"], container["RestartCount"]) == (f"trireme:{version}", 0), name
 
 
+def hold_level(project: Project, level: int) -> None:
+    """The first step of a downgrade."""
+    shell(f"echo TRIREME_LEVEL={level} >> .env; docker compose up -d")
+    project.check(5)
+    wait_for(f"level {level}", lambda: cluster_level(project) == level)
+
+
+def cluster_level(project: Project) -> int:
+    return int(project.client.request("/trireme/standing")["clusterLevel"])
+
+
 def test(project: Project) -> None:
     shell("echo COMPOSE_PROFILES=five >> .env")
-    project.check_out("0.5.0")
+    project.check_out("previous")
     project.start()
     project.check(5)
+    level = project.client.request("/trireme/standing")["level"]
 
     project.check_out("dev")
-    for version in ("0.5.0", "dev", "0.5.0"):
-        switch_to(project, version)
+    switch_to(project, "previous")
+    switch_to(project, "dev")
+    wait_for("the level to rise", lambda: cluster_level(project) > level)
+    hold_level(project, level)
+    switch_to(project, "previous")

@@ -137,9 +137,9 @@ class Walk:
         self.project.check_out("dev")
         if self.random.choice([True, False]):
             for name in self.random.sample(self.masters, len(self.masters)):
-                self.run(f"docker compose up -d --no-deps {name}", f"Upgrade {name} from 0.5.0")
+                self.run(f"docker compose up -d --no-deps {name}", f"Upgrade {name} from the previous release")
                 self.check()
-        self.run("docker compose up -d", "Upgrade all services from 0.5.0")
+        self.run("docker compose up -d", "Upgrade all services from the previous release")
 
 
 def test(seed: int, has_release: bool, project: Project) -> None:
@@ -148,7 +148,7 @@ def test(seed: int, has_release: bool, project: Project) -> None:
     moves += [walk.restart, walk.recreate, walk.down, walk.reset, walk.resize, walk.resize]
     walk.random.shuffle(moves)
     if has_release:
-        project.check_out("0.5.0")
+        project.check_out("previous")
         moves.insert(0, walk.upgrade)
     if walk.masters == MASTERS:
         walk.run("echo COMPOSE_PROFILES=five >> .env")

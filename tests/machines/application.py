@@ -21,8 +21,6 @@ from shop import NAMES, SITE, Shop
 from shop_client import PERIOD_S, Request, ShopClient
 from shop_events import DAYS, ShopEvents
 
-# 0.5.0.
-RELEASE = "27fe0b2"
 LOGS = TREE / "target/application"
 # The target for a machine that dies.
 DEAD_S = 5
@@ -145,7 +143,7 @@ def main(seed: int, names: list[str]) -> None:
             machines.power_on()
             program = "old" if "upgrade-release" in names else "trireme"
             if program == "old":
-                check(copy_release(RELEASE, machines.folder / "media/old"), f"TRIREME_RELEASES does not have {RELEASE}")
+                check(copy_release(machines.folder / "media/old"), "TRIREME_PREVIOUS does not name the previous release")
             shop = Shop(machines)
             shop.install(program)
             shop.wait_until_healthy()

@@ -43,12 +43,11 @@ def printed(page: str, heading: str) -> str:
     return section.split("```sh systemd\n")[1].split("```")[0].strip()
 
 
-def copy_release(commit: str, program: Path) -> bool:
-    """Whether this earlier release can be had."""
-    given = [path for path in os.environ.get("TRIREME_RELEASES", "").split(":") if commit in path]
-    if not given:
+def copy_release(program: Path) -> bool:
+    """Whether the previous release can be had."""
+    if not (previous := os.environ.get("TRIREME_PREVIOUS")):
         return False
-    shutil.copy(given[0], program)
+    shutil.copy(previous, program)
     program.chmod(0o755)
     return True
 
@@ -119,7 +118,7 @@ class DatabaseCase(InstallationCase):
         roles = "trireme cluster status -o json | grep '\"role\"' | cut -d'\"' -f4 | sort | xargs"
         self.passes(master, f"{roles} | grep -x 'leader voter voter'")
 
-    def provide_release(self, commit: str) -> None:
-        """Makes an earlier release the machines' program `old`."""
-        if not copy_release(commit, self.machines.folder / "media/old"):
-            self.skipTest(f"TRIREME_RELEASES does not have {commit}")
+    def provide_release(self) -> None:
+        """Makes the previous release the machines' program `old`."""
+        if not copy_release(self.machines.folder / "media/old"):
+            self.skipTest("TRIREME_PREVIOUS does not name the previous release")

@@ -5,8 +5,11 @@ Addresses and the node's paths are those of namespaces, so they are the same in 
 
 import contextlib
 import json
+import os
+import signal
 import tempfile
 from collections.abc import Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,15 +25,12 @@ CORE = "/api/v1/namespaces/default"
 EXPECTED = "expected.json"
 BACKUPS = "lan/var/lib/backups"
 PASSPHRASE = "open sesame"
+ETCD_BASE_PORT = 2400
 ETCD_PASSWORD = "secret"
 # `trireme etcd` and etcd take the same command line.
-ETCD_FLAGS = ["--name=m1", "--bcrypt-cost=4", "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379",
-              "--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380",
-              "--initial-cluster=m1=http://127.0.0.1:2380"]
-
-
-def knows(command: str, text: str) -> bool:
-    return text in run("sh", "-c", f"{BINARY} {command} --help || true")
+ETCD_FLAGS = ["--name=m1", "--bcrypt-cost=4", "--initial-cluster=m1=http://127.0.0.1:2380",
+              "--listen-client-urls=http://127.0.0.1:2379", "--advertise-client-urls=http://127.0.0.1:2379",
+              "--listen-peer-urls=http://127.0.0.1:2380", "--initial-advertise-peer-urls=http://127.0.0.1:2380"]
 
 
 def extend_certificates(folder: Path, authority: Path) -> None:
@@ -63,8 +63,7 @@ class RecordedCluster(Cluster):
         with tempfile.TemporaryDirectory(prefix="machines-") as folder:
             cluster = cls(Path(folder) / "cluster", archive, held_back)
             try:
-                flags = [f"--history-keep={CENTURY_DAYS}d"] if knows("server", "--history-keep") else []
-                cluster.up(BINARY, masters, flags)
+                cluster.up(BINARY, masters, [f"--history-keep={CENTURY_DAYS}d"])
                 yield cluster
             except Exception as error:
                 for log in sorted(cluster.folder.glob("processes/[mne]*.log")):
@@ -84,9 +83,7 @@ class RecordedCluster(Cluster):
 
     def define(self, name: str, machine: str, *command: str | Path) -> None:
         if name in ("m1", "m2", "m3"):
-            command += (f"--etcd-listen=https://{LAN}:{2400 + int(name[1])}", "--backup-to=/var/lib/backups")
-        if name == "n1":
-            command = tuple(it for it in command if not str(it).startswith("--") or knows("agent", str(it).partition("=")[0]))
+            command += (f"--etcd-listen=https://{LAN}:{ETCD_BASE_PORT + int(name[1])}", "--backup-to=/var/lib/backups")
         super().define(name, machine, *command)
 
     def start(self, name: str) -> None:
@@ -107,18 +104,25 @@ class RecordedCluster(Cluster):
             raise RuntimeError(f"{method} {path}: {status} {text}")
         return json.loads(text)
 
+    def serves(self, path: str, master: int = 1) -> bool:
+        return bool(self.client(master).request("GET", path)[0] == 200)
+
+    def stop(self, name: str) -> None:
+        os.kill(self.pid(name), signal.SIGTERM)
+        wait_for(f"{name} to stop", lambda: not self.pid(name))
+
     def wait_until_ready(self, *masters: int) -> None:
         for master in masters:
-            wait_for(f"m{master} to be ready", lambda: self.client(master).request("GET", "/readyz")[0] == 200)  # noqa: B023
+            wait_for(f"m{master} to be ready", partial(self.serves, "/readyz", master))
 
     def trireme(self, arguments: str) -> str:
         """Runs a command as the administrator, against m1."""
-        server = "--server" if knows("snapshot save", "--server") else "--server" if "revoke" in arguments else "--master"
-        return self.in_folder(f"{BINARY} {arguments} {server}={LAN}:6443 --ca=admin/ca.crt --identity=admin/admin")
+        return self.in_folder(f"{BINARY} {arguments} --server={LAN}:6443 --ca=admin/ca.crt --identity=admin/admin")
 
     def etcdctl(self, arguments: str, master: int = 1) -> str:
         tls = "--cacert=admin/ca.crt --cert=admin/admin.crt --key=admin/admin.key"
-        return self.in_folder(f"etcdctl --command-timeout=60s --dial-timeout=60s --endpoints=https://{LAN}:{2400 + master} {tls} {arguments}")
+        endpoint = f"--endpoints=https://{LAN}:{ETCD_BASE_PORT + master}"
+        return self.in_folder(f"etcdctl --command-timeout=60s --dial-timeout=60s {endpoint} {tls} {arguments}")
 
     def status_for(self, credentials: str, master: int = 1) -> int:
         """The status of a request with these options of curl."""
@@ -151,8 +155,6 @@ class RecordedCluster(Cluster):
         groups = self.call("GET", "/apis", master=master)["groups"]
         found = {}
         for root in ["/api/v1", *(f"/apis/{group['preferredVersion']['groupVersion']}" for group in groups)]:
-            if root.startswith("/apis/metrics.k8s.io"):
-                continue
             for resource in self.call("GET", root, master=master)["resources"]:
                 if "watch" not in resource["verbs"] or resource["name"] == "events":
                     continue

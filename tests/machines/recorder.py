@@ -2,8 +2,6 @@
 
 import base64
 import json
-import os
-import signal
 import tempfile
 from pathlib import Path
 from typing import Any
@@ -13,7 +11,9 @@ from cluster import BINARY, wait_for
 from installation import REGISTRIES
 from node_api import IDLE, container
 from packages import run
-from recorded_cluster import BACKUPS, CENTURY_DAYS, CORE, ETCD_PASSWORD, EXPECTED, FIXTURES, PASSPHRASE, RecordedCluster, extend_certificates, knows
+from recorded_cluster import (
+    BACKUPS, CENTURY_DAYS, CORE, ETCD_PASSWORD, EXPECTED, FIXTURES, PASSPHRASE, RecordedCluster, extend_certificates,
+)
 from systemd_machines import SystemdMachines
 
 APPS = "/apis/apps/v1/namespaces/default"
@@ -34,7 +34,7 @@ def pack(archive: Path, folder: Path, *names: str) -> None:
 
 
 def create(cluster: RecordedCluster, collection: str, name: str, **fields: object) -> Any:
-    wait_for(collection, lambda: cluster.client().request("GET", collection)[0] == 200)
+    wait_for(collection, lambda: cluster.serves(collection))
     return cluster.call("POST", collection, {"metadata": {"name": name}, **fields})
 
 
@@ -50,15 +50,14 @@ def essentials(objects: dict[str, Any]) -> dict[str, Any]:
 
 
 def write_objects(cluster: RecordedCluster) -> None:
-    if cluster.client().request("GET", "/apis/apiextensions.k8s.io/v1")[0] == 200:
-        # The quota comes first, so that pods are charged to it.
-        create(cluster, f"{CORE}/resourcequotas", "web", spec={"hard": {"pods": "9"}})
-        wait_for("the quota", lambda: cluster.client().get("resourcequotas/web", "status.used"))
-        schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-        definition = {"group": "example.test", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
-                      "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}
-        create(cluster, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "widgets.example.test", spec=definition)
-        create(cluster, "/apis/example.test/v1/widgets", "web", apiVersion="example.test/v1", kind="Widget", spec={"size": 3})
+    # The quota comes first, so that pods are charged to it.
+    create(cluster, f"{CORE}/resourcequotas", "web", spec={"hard": {"pods": "9"}})
+    wait_for("the quota", lambda: cluster.client().get("resourcequotas/web", "status.used"))
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    definition = {"group": "example.test", "scope": "Cluster", "names": {"plural": "widgets", "kind": "Widget"},
+                  "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}
+    create(cluster, "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "widgets.example.test", spec=definition)
+    create(cluster, "/apis/example.test/v1/widgets", "web", apiVersion="example.test/v1", kind="Widget", spec={"size": 3})
 
     labels = {"app": "web"}
     web = {"name": "web", "image": "nginx:1", "resources": {"requests": {"cpu": "100m"}}, "readinessProbe": {"httpGet": {"port": 80}}}
@@ -71,33 +70,24 @@ def write_objects(cluster: RecordedCluster) -> None:
 
 def write_credentials(cluster: RecordedCluster) -> dict[str, Any]:
     """Returns options of curl, with the status that they get."""
-    credentials = {}
-    if cluster.client().request("GET", "/apis/rbac.authorization.k8s.io/v1")[0] == 200:
-        create(cluster, "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", "web",
-               roleRef={"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"},
-               subjects=[{"kind": "ServiceAccount", "name": "default", "namespace": "default"}])
-        request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": CENTURY_S}}
-        if not knows("", "  keys "):
-            token = cluster.call("POST", f"{CORE}/serviceaccounts/default/token", request)["status"]
-            print(token["expirationTimestamp"])
-            return {f"--oauth2-bearer {token['token']}": 200}
-        metadata = {"name": "token", "annotations": {"kubernetes.io/service-account.name": "default"}}
-        cluster.call("POST", f"{CORE}/secrets", {"metadata": metadata, "type": "kubernetes.io/service-account-token"})
-        token = base64.b64decode(wait_for("the token", lambda: cluster.client().get("secrets/token", "data.token"))).decode()
-        credentials[f"--oauth2-bearer {token}"] = 200
-    if knows("certs", "revoke"):
-        for user, status in (("jane", 401), ("john", 200)):
-            cluster.in_folder(f"{BINARY} certs client --authority=authority --user={user} --group=system:masters --out=admin/{user}")
-            extend_certificates(cluster.folder / "admin" / user, cluster.folder / "authority")
-            credentials[f"--cert admin/{user}/{user}.crt --key admin/{user}/{user}.key"] = status
-        cluster.trireme("certs revoke admin/jane/jane.crt")
+    create(cluster, "/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", "web",
+           roleRef={"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"},
+           subjects=[{"kind": "ServiceAccount", "name": "default", "namespace": "default"}])
+    metadata = {"name": "token", "annotations": {"kubernetes.io/service-account.name": "default"}}
+    cluster.call("POST", f"{CORE}/secrets", {"metadata": metadata, "type": "kubernetes.io/service-account-token"})
+    token = base64.b64decode(wait_for("the token", lambda: cluster.client().get("secrets/token", "data.token"))).decode()
+    credentials = {f"--oauth2-bearer {token}": 200}
+
+    for user, status in (("jane", 401), ("john", 200)):
+        cluster.in_folder(f"{BINARY} certs client --authority=authority --user={user} --group=system:masters --out=admin/{user}")
+        extend_certificates(cluster.folder / "admin" / user, cluster.folder / "authority")
+        credentials[f"--cert admin/{user}/{user}.crt --key admin/{user}/{user}.key"] = status
+    cluster.trireme("certs revoke admin/jane/jane.crt")
     return credentials
 
 
 def write_history(cluster: RecordedCluster) -> dict[str, Any]:
     """Returns an object that only the history has."""
-    if not knows("server", "--history-keep"):
-        return {}
     wait_for("the history", lambda: '"oldestRevision":"' in cluster.client().request("GET", "/trireme/v1/history?limit=1")[1])
     created = create(cluster, f"{CORE}/configmaps", "deleted", data={"text": "past"})
     cluster.call("DELETE", f"{CORE}/configmaps/deleted")
@@ -120,8 +110,7 @@ def record_masters(archive: Path) -> None:
         cluster.etcdctl("put flushed disk")
         # A master that stops in order flushes its state.
         for number in (1, 2, 3):
-            os.kill(cluster.pid(f"m{number}"), signal.SIGTERM)
-            wait_for("the master to stop", lambda: not cluster.pid(f"m{number}"))  # noqa: B023
+            cluster.stop(f"m{number}")
             cluster.start(f"m{number}")
             cluster.wait_until_ready(1, 2, 3)
 
@@ -136,15 +125,13 @@ def record_masters(archive: Path) -> None:
 
         objects = essentials(cluster.objects())
         (cluster.folder / "passphrase").write_text(PASSPHRASE)
-        cluster.trireme(f"snapshot save snapshot --passphrase-file=passphrase {'--history' if deleted else ''}")
-        if knows("server", "--backup-continuous-size"):
-            wait_for_continuous_backup(cluster, int(cluster.call("GET", f"{CORE}/configmaps")["metadata"]["resourceVersion"]))
+        cluster.trireme("snapshot save snapshot --passphrase-file=passphrase --history")
+        wait_for_continuous_backup(cluster, int(cluster.call("GET", f"{CORE}/configmaps")["metadata"]["resourceVersion"]))
         for number in (1, 2, 3):
             cluster.kill(f"m{number}")
 
         expected = {"objects": objects, "credentials": credentials, "deleted": deleted, "lease": lease}
         (cluster.folder / EXPECTED).write_text(json.dumps(expected))
-        (cluster.folder / BACKUPS).mkdir(exist_ok=True)
         pack(archive, cluster.folder, *CERTIFICATES, "m1", "m2", "m3", BACKUPS, "snapshot", EXPECTED)
 
 
@@ -156,13 +143,13 @@ def create_pod(cluster: RecordedCluster) -> None:
     create(cluster, "/api/v1/persistentvolumes", "pv-remote", spec={**once, **source})
     claim = {**once, "resources": {"requests": size}}
     create(cluster, f"{CORE}/persistentvolumeclaims", "remote", spec={**claim, "storageClassName": "", "volumeName": "pv-remote"})
+    create(cluster, f"{CORE}/persistentvolumeclaims", "local", spec=claim)
     create(cluster, f"{CORE}/configmaps", "web", data={"k": "old"})
     create(cluster, f"{CORE}/secrets", "web", stringData={"k": "old"})
-    volumes = {"scratch": {"emptyDir": {}}, "settings": {"configMap": {"name": "web"}}, "secret": {"secret": {"secretName": "web"}},
-               "remote": {"persistentVolumeClaim": {"claimName": "remote"}}}
-    if cluster.call("GET", "/apis/storage.k8s.io/v1/storageclasses")["items"]:
-        create(cluster, f"{CORE}/persistentvolumeclaims", "local", spec=claim)
-        volumes["local"] = {"persistentVolumeClaim": {"claimName": "local"}}
+    volumes: dict[str, dict[str, Any]] = {
+        "scratch": {"emptyDir": {}}, "settings": {"configMap": {"name": "web"}}, "secret": {"secret": {"secretName": "web"}},
+        **{name: {"persistentVolumeClaim": {"claimName": name}} for name in ("remote", "local")},
+    }
 
     mounts = [{"name": name, "mountPath": f"/v/{name}"} for name in volumes] + [{"name": "settings", "mountPath": "/k", "subPath": "k"}]
     spec = {"containers": [container(COUNT_STARTS, volumeMounts=mounts)], "volumes": [{"name": name, **it} for name, it in volumes.items()]}
@@ -193,8 +180,7 @@ def record_etcd(archive: Path) -> None:
     with RecordedCluster.running(masters=1, held_back=("m1", "front", "n1")) as cluster:
         cluster.start_etcd("etcd")
         cluster.in_folder(f"etcdctl put moved etcd; etcdctl user add root:{ETCD_PASSWORD}; etcdctl user grant-role root root")
-        os.kill(cluster.pid("etcd"), signal.SIGTERM)
-        wait_for("etcd to stop", lambda: not cluster.pid("etcd"))
+        cluster.stop("etcd")
 
         cluster.start_etcd(BINARY, "etcd")
         lease = cluster.in_folder(f"etcdctl lease grant {CENTURY_S}").split()[1]
@@ -224,8 +210,7 @@ def record_installation(archive: Path) -> None:
             machines.on("m1", f"trireme install {machines.install_flags} --registries=/tmp/registries.yaml {settings}")
             machines.on("m1", "cat >/etc/trireme/manifests/web.yaml; kubectl create secret generic web --from-literal=k=old", manifest)
             wait_for("the pod", lambda: "end\n" in machines.attempt("m1", "kubectl logs web").stdout, pause=0.5)
-            if knows("server", "--backup-continuous-size"):
-                wait_for("a backup", lambda: machines.attempt("m1", "ls /var/backups/trireme/continuous/changes/*.changes").stdout, pause=0.5)
+            wait_for("a backup", lambda: machines.attempt("m1", "ls /var/backups/trireme/continuous/changes/*.changes").stdout, pause=0.5)
             machines.cut_power("m1")
             pack_machine(archive, machines.folder / "m1")
         finally:
@@ -254,9 +239,12 @@ def main(release: str) -> None:
     for image in ("pause", "busybox"):
         images.build(image)
     (FIXTURES / release).mkdir(exist_ok=True)
-    for name, record, can in (("masters", record_masters, True), ("node", record_node, knows("agent", "--cgroup-root")),
-                              ("etcd", record_etcd, knows("", "  etcd ")), ("installation", record_installation, knows("", "  install "))):
-        archive = FIXTURES / release / f"{name}.tar.zst"
-        if can and not archive.exists():
+    recorders = {"masters": record_masters, "node": record_node, "etcd": record_etcd, "installation": record_installation}
+    for kind, record in recorders.items():
+        archive = FIXTURES / release / f"{kind}.tar.zst"
+        # A fixture may be the last trace of its release, so it is never replaced.
+        if archive.exists():
+            print(f"kept {archive}")
+        else:
             record(archive)
-            print(f"recorded {archive}", flush=True)
+            print(f"recorded {archive}")

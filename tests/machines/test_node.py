@@ -866,37 +866,15 @@ class Node(Case):
 
 @needs_containerd
 class Upgrade(Case):
-    def test_the_pods_of_each_earlier_release_are_adopted(self):
-        releases = [path for name in ("TRIREME_RELEASES", "TRIREME_PREVIOUS") for path in os.environ.get(name, "").split(":") if path]
-        # The first release has no agent for real nodes.
-        releases = [path for path in releases if "--cgroup-root" in subprocess.run([path, "agent", "--help"], capture_output=True, text=True).stdout]
-        if not releases:
-            self.skipTest("no earlier release in TRIREME_RELEASES or TRIREME_PREVIOUS")
+    def test_the_pods_of_the_previous_release_are_adopted(self):
+        if not (previous := os.environ.get("TRIREME_PREVIOUS")):
+            self.skipTest("TRIREME_PREVIOUS does not name the previous release")
+        self.assertNotEqual(Path(previous).resolve(), BINARY)
+        name = "adopted"
         self.csi_settings()
-        for number, previous in enumerate(releases):
-            self.assertNotEqual(Path(previous).resolve(), BINARY)
-            with self.subTest(previous):
-                self.adopt(previous, f"adopted-{number}")
-
-    def test_the_archived_folder_of_a_pod_opens(self):
-        """`fixtures` has the folder of a pod with these volumes, as the release in its name wrote it."""
-        nodes.call("POST", "configmaps", {"metadata": {"name": "fixture"}, "data": {"k": "new"}})
-        volumes = [{"name": "scratch", "emptyDir": {}}, {"name": "settings", "configMap": {"name": "fixture"}}]
-        [archive] = Path(__file__).with_name("fixtures").glob("pod-*.tar.gz")
-        nodes.kill("n1")
-        created = self.start("archived", container(volumeMounts=[mount("scratch"), mount("settings")]), volumes=volumes, nodeName="n1", until=bool)
-        nodes.shell("n1", f"tar -xzf {archive} --one-top-level=/var/lib/kubelet/pods/{created['metadata']['uid']}")
-        nodes.start("n1")
-        found = nodes.until("pods/archived", holds)
-        self.assertEqual(self.exec("archived", "cat /scratch/f /settings/k").split(), ["kept", "new"])
-        nodes.call("DELETE", "pods/archived")
-        self.wait_until_gone(found)
-
-    def adopt(self, previous, name):
         self.csi_driver(name, Csi.STAGE, Csi.MULTI_WRITER)
         _, _, *arguments = json.loads(nodes.file("n1", "json").read_text())
-        known = subprocess.run([previous, "agent", "--help"], capture_output=True, text=True).stdout
-        nodes.restart("n1", lambda _: [previous, *(it for it in arguments if it.partition("=")[0] in known)])
+        nodes.restart("n1", lambda _: [previous, *arguments])
         nodes.call("POST", "secrets", {"metadata": {"name": name}, "stringData": {"k": "old"}})
         mounts, spec = self.csi_volume(name)
         mounts["volumeMounts"] += [mount("scratch"), mount("memory"), mount("secret"), mount("secret", mountPath="/k", subPath="k")]
@@ -907,9 +885,7 @@ class Upgrade(Case):
         nodes.restart("n1", lambda _: [BINARY, *arguments])
         nodes.call("PATCH", f"secrets/{name}", {"stringData": {"k": "new"}})
         wait_for("the update", lambda: nodes.kubectl("exec", name, "--", "cat", "/secret/k", "/k").stdout == b"newold", pause=1)
-        # containerd 2 tells a container's user, which 0.1.0 does not report.
-        added = {"user": {"linux": {"uid": 0, "gid": 0, "supplementalGroups": [0]}}} if chosen() == "containerd2" else {}
-        self.assertEqual(first(nodes.get(f"pods/{name}")), added | first(before))
+        self.assertEqual(first(nodes.get(f"pods/{name}")), first(before))
         nodes.shell("n1", f"cat /var/log/containers/{name}_default_c-*.log")
         nodes.kubectl("exec", name, "--", "kill", "1")
         nodes.until(f"pods/{name}", lambda found: holds(found) and first(found)["restartCount"] == 1)

@@ -24,7 +24,8 @@ class Copy(unittest.TestCase):
         tree = self.root / name
         (tree / ".ci").mkdir(parents=True)
         shutil.copy(TREE / ".ci/run", tree / ".ci")
-        for file, text in {"x": FAKE_X, "verdict": name, **files}.items():
+        (tree / "tests/suite").mkdir(parents=True)
+        for file, text in {"tests/suite/previous-release.txt": "2222222\n", "x": FAKE_X, "verdict": name, **files}.items():
             (tree / file).write_text(text)
         command = f"chmod +x x && git init && git add . && {GIT} commit -m test"
         subprocess.run(["sh", "-c", command], cwd=tree, env=self.variables, check=True, capture_output=True)
@@ -49,6 +50,13 @@ class Copy(unittest.TestCase):
         is_kept = [(self.copy / name).stat().st_mtime == 1000 for name in ("same", "target/built", "verdict")]
         self.assertEqual(is_kept, [True, True, False])
         self.assertFalse((self.copy / "gone").exists())
+
+    def test_only_the_previous_release_is_used(self):
+        tree = self.checkout("tree", x='#!/bin/sh\necho "$TRIREME_PREVIOUS"\n')
+        for commit in ("1111111", "2222222", "3333333"):
+            (self.root / "shared/released" / commit).mkdir(parents=True)
+            (self.root / "shared/released" / commit / "trireme.zst").touch()
+        self.assertEqual(self.verdict(self.start(tree)), f"{tree}/../shared/released/2222222/trireme.zst")
 
     def test_a_changed_checkout_is_tested_where_it_is(self):
         tree = self.checkout("committed")

@@ -1,6 +1,7 @@
-"""The peer protocol, the backup format and `trireme.v1` keep every method, field and value that a release had.
+"""The peer protocol, the backup format and `trireme.v1` keep every method, field and value that the previous release had.
 
-`api/proto/released` has a list for each release. `test_protocols.py FOLDER` prints the list of the `.proto` files in a folder.
+`api/proto/released` has its list, which includes all older ones.
+`test_protocols.py FOLDER` prints the list of the `.proto` files in a folder.
 """
 
 import sys

@@ -12,7 +12,7 @@ RUST_TESTS = """
 #[path = "%s"] mod skip;
 #[test] fn passes() {}
 #[test] fn skips() { assert!(skip::lacks(&["no-such-program"])); }
-#[test] fn may_skip() { skip::skip("no earlier release in TRIREME_RELEASES or TRIREME_PREVIOUS"); }
+#[test] fn may_skip() { skip::skip("TRIREME_PREVIOUS does not name the previous release"); }
 #[test] #[ignore] fn ignored() {}
 #[test] fn fails() { panic!(); }
 #[test] fn zz_crashes() { std::process::abort(); }

@@ -18,8 +18,8 @@ from pathlib import Path
 
 TREE = Path(__file__).resolve().parents[2]
 CACHE = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "trireme" / "test-tools"
-# The commits of earlier releases: two builds of 0.1.0, then 0.2.0, 0.3.0, 0.4.0 and 0.5.0.
-RELEASE_COMMITS = ["5b7db1c", "85543dd", "41ced11", "87779d9", "4788844", "27fe0b2"]
+# The commit of the only release whose binary tests run. `.ci/run` reads it too.
+PREVIOUS_RELEASE = Path(__file__).with_name("previous-release.txt").read_text().strip()
 
 # Programs and their packages in conda-forge. Tests compare their output, so the versions are fixed and come first on PATH.
 CONDA = {
@@ -153,9 +153,7 @@ def unpack_release(archive: Path) -> Path:
         (folder / "trireme").chmod(0o755)
 
     digest = hashlib.sha256(archive.read_bytes()).hexdigest()[:8]
-    # Tests know a release by the commit in its path.
-    commit = next((commit for commit in RELEASE_COMMITS if commit in str(archive)), "other")
-    return cached(f"release-{commit}-{digest}", fill) / "trireme"
+    return cached(f"release-archive-{digest}", fill) / "trireme"
 
 
 def build_release(tree: Path, commit: str, folder: Path) -> None:
@@ -166,14 +164,13 @@ def build_release(tree: Path, commit: str, folder: Path) -> None:
         shutil.copy(Path(work, "target/release/trireme"), folder)
 
 
-def releases() -> list[Path]:
-    """The binaries of earlier releases: those that TRIREME_RELEASES names, or else on request those of the history."""
-    if "TRIREME_RELEASES" in os.environ:
-        named = [Path(path) for path in os.environ["TRIREME_RELEASES"].split(":") if path]
-        return [unpack_release(path) if path.suffix == ".zst" else path for path in named]
-    if os.environ.get("TRIREME_BUILD_RELEASES"):
-        return [cached(f"release-{commit}", partial(build_release, TREE, commit)) / "trireme" for commit in RELEASE_COMMITS]
-    return []
+def previous_release() -> Path | None:
+    """Its binary: the one that TRIREME_PREVIOUS names, or else on request one that is built from the history."""
+    if named := os.environ.get("TRIREME_PREVIOUS"):
+        return unpack_release(Path(named)) if named.endswith(".zst") else Path(named).resolve()
+    if os.environ.get("TRIREME_BUILD_PREVIOUS"):
+        return cached(f"release-{PREVIOUS_RELEASE}", partial(build_release, TREE, PREVIOUS_RELEASE)) / "trireme"
+    return None
 
 
 def export(name: str, value: str | Path) -> None:
@@ -217,8 +214,8 @@ def main() -> None:
         link(CACHE / "docker-config/cli-plugins/docker-compose", Path(compose))
         export("DOCKER_CONFIG", CACHE / "docker-config")
     # A release that is there and cannot be unpacked is an error.
-    if found := releases():
-        export("TRIREME_RELEASES", ":".join(map(str, found)))
+    if found := previous_release():
+        export("TRIREME_PREVIOUS", found)
 
 
 if __name__ == "__main__":

@@ -93,6 +93,10 @@ fn local_command(binary: &Path, dir: &Path) -> Command {
     command
 }
 
+fn admin_credentials(dir: &Path) -> Result<Credentials> {
+    Credentials::read(&dir.join("ca.crt"), &dir.join("admin.crt"), &dir.join("admin.key"))
+}
+
 impl Cluster {
     /// Starts a cluster and waits until it serves.
     ///
@@ -139,6 +143,24 @@ impl Cluster {
         prepare: impl FnOnce(&Path, u16) -> Result<()>,
     ) -> Result<Self> {
         Self::with(masters, &[&format!("--nodes={nodes}")], Start::default(), prepare)
+    }
+
+    /// A cluster in a directory that `prepare` makes, with its certificates. No process runs.
+    ///
+    /// # Errors
+    /// Those of `prepare`, and when the certificates cannot be issued.
+    pub fn stopped(masters: usize, prepare: impl FnOnce(&Path, u16) -> Result<()>) -> Result<Self> {
+        let dir = tempfile::Builder::new().prefix("trireme-e2e-").tempdir()?;
+        let ports = Ports::claim();
+        std::fs::remove_dir(dir.path())?;
+        prepare(dir.path(), ports.base())?;
+
+        let output = local_command(&binary(), dir.path()).arg("renew").output()?;
+        if !output.status.success() {
+            bail!("no certificates: {}", String::from_utf8_lossy(&output.stderr));
+        }
+        let credentials = admin_credentials(dir.path())?;
+        Ok(Self { dir, ports, masters, credentials, variables: Vec::new() })
     }
 
     /// Starts masters that serve the store alone, `http` or `https`, and waits until they do.
@@ -200,8 +222,7 @@ impl Cluster {
             local_command(&by, dir.path()).arg("down").output()?;
             bail!("the cluster does not start: {}", String::from_utf8_lossy(&output.stderr));
         }
-        let at = |name: &str| dir.path().join(name);
-        let credentials = Credentials::read(&at("ca.crt"), &at("admin.crt"), &at("admin.key"))?;
+        let credentials = admin_credentials(dir.path())?;
         let variables = variables
             .iter()
             .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))

@@ -22,8 +22,6 @@ mod etcd_api;
 mod etcd_snapshot;
 #[path = "store/etcdctl.rs"]
 mod etcdctl;
-#[path = "operations/formats.rs"]
-mod formats;
 #[path = "kubernetes/golden.rs"]
 mod golden;
 #[path = "store/grants.rs"]

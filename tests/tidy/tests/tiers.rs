@@ -10,7 +10,7 @@ use tests_tidy::{metadata, root, tracked_files};
 const TOOLS: &str = "up down reset start stop add remove replace recover status renew logs \
                      build release vendor nightly verify fix image cargo help";
 /// The same for `./x machines`, and its verbs that are `./x vm` and `./x bench service`.
-const MACHINE_TOOLS: &str = "up in kill start images down vm bench";
+const MACHINE_TOOLS: &str = "up in kill start images record down vm bench";
 
 fn read(path: impl AsRef<Path>) -> String {
     fs::read_to_string(root().join(path)).unwrap_or_default()

@@ -157,7 +157,7 @@ async fn backups_continue_after_failover_and_report_errors() -> Result<()> {
 
 /// Creates an object, and waits for the segment that has it. Returns its revision, and that
 /// segment.
-pub async fn write_and_back_up(
+async fn write_and_back_up(
     cluster: &Cluster,
     target: &Path,
     path: &str,

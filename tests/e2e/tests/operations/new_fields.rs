@@ -1,20 +1,17 @@
-//! The fields and defaults of a newer Kubernetes, through an upgrade from 0.5.0 and back: none is
-//! stored while a master would mishandle it, and no workload rolls out.
+//! The fields and defaults of the newest Kubernetes, through an upgrade from the previous release
+//! and back: every master stores them, and no workload rolls out.
 
 use std::collections::BTreeSet;
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
-use tests_e2e::build::Build;
-use tests_e2e::cluster::{Cluster, binary};
+use tests_e2e::build::{Build, PREVIOUS_LEVEL};
+use tests_e2e::cluster::Cluster;
 
 /// Controllers act within a second; this is for a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(60);
-const OLD_LEVEL: u64 = 11;
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const APPS: &str = "/apis/apps/v1/namespaces/default";
 const APPLY: &str = "application/apply-patch+yaml";
@@ -47,9 +44,9 @@ async fn wait_for_level(cluster: &Cluster, condition: impl Fn(u64) -> bool) -> R
     Ok(())
 }
 
-fn restart(cluster: &Cluster, name: &str, build: &Path, variables: &[(&str, &str)]) -> Result<()> {
+fn restart(cluster: &Cluster, name: &str, build: &Build) -> Result<()> {
     cluster.local(&["stop", name])?;
-    cluster.local_by(build, variables, &["start", name]).map(drop)
+    cluster.local_by(&build.binary, &build.variables, &["start", name]).map(drop)
 }
 
 /// A pod's spec with a probe, which gets a new default.
@@ -170,58 +167,48 @@ async fn accepts_new(cluster: &Cluster, master: usize) -> Result<[bool; 3]> {
     ])
 }
 
-/// A pod with a new field waits until its node is upgraded.
-async fn check_old_node_is_avoided(cluster: &Cluster) -> Result<()> {
+/// The node of the previous release runs a pod with a field that it knows.
+async fn check_previous_node_is_used(cluster: &Cluster) -> Result<()> {
     let client = cluster.client(0).await?;
     let path = format!("{PODS}/with-mode");
     client.post(PODS, &pod_with_mode()).await?.success()?;
-    wait_for(cluster, &path, |pod| pod["status"]["conditions"][0]["reason"] == "Unschedulable")
-        .await?;
-
-    restart(cluster, "nodes", &binary(), &[])?;
     wait_for(cluster, &path, |pod| pod["status"]["phase"] == "Running").await?;
     client.delete(&format!("{path}?gracePeriodSeconds=0")).await?.ok()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn new_fields_wait_for_the_upgrade_and_start_no_rollout() -> Result<()> {
-    let is_previous = |release: &Build| {
-        let version = Command::new(&release.binary).arg("--version").output();
-        version.is_ok_and(|version| String::from_utf8_lossy(&version.stdout).contains("0.5.0"))
-    };
-    let Some(old) = Build::releases().into_iter().find(is_previous) else {
-        tests_skip::skip("no earlier release in TRIREME_RELEASES or TRIREME_PREVIOUS");
-        return Ok(());
-    };
-    let cluster = Cluster::started_by(&old.binary, 3, 1, &[])?;
+async fn upgrade_and_downgrade_keep_fields_and_start_no_rollout() -> Result<()> {
+    let Some(previous) = Build::previous_release() else { return Ok(()) };
+    let current = Build::current();
+    let cluster = Cluster::started_by(&previous.binary, 3, 1, &[])?;
     let mut all = workloads("old");
     apply(&cluster, &all).await?;
-    let of_old_release = identities(&cluster, PODS_OF_WORKLOADS).await?;
+    let of_previous_release = identities(&cluster, PODS_OF_WORKLOADS).await?;
 
     for (master, name) in ["m1", "m2"].into_iter().enumerate() {
-        restart(&cluster, name, &binary(), &[])?;
-        ensure!(accepts_new(&cluster, master).await? == [false; 3], "{name} does not wait for m3");
+        restart(&cluster, name, &current)?;
+        ensure!(accepts_new(&cluster, master).await? == [true; 3], "{name} drops what m3 knows");
     }
     check_no_rollout(&cluster, &all, "mixed").await?;
 
-    restart(&cluster, "m3", &binary(), &[])?;
-    wait_for_level(&cluster, |level| level > OLD_LEVEL).await?;
-    ensure!(accepts_new(&cluster, 0).await? == [true; 3], "the level does not turn them on");
-    check_old_node_is_avoided(&cluster).await?;
+    restart(&cluster, "m3", &current)?;
+    wait_for_level(&cluster, |level| level > PREVIOUS_LEVEL).await?;
+    check_previous_node_is_used(&cluster).await?;
+    restart(&cluster, "nodes", &current)?;
     all.extend(workloads("new"));
     apply(&cluster, &all).await?;
     check_no_rollout(&cluster, &all, "upgraded").await?;
     let of_both_releases = identities(&cluster, all.len()).await?;
 
-    restart(&cluster, "m3", &binary(), &[("TRIREME_LEVEL", &OLD_LEVEL.to_string())])?;
-    wait_for_level(&cluster, |level| level == OLD_LEVEL).await?;
+    restart(&cluster, "m3", &Build::at_previous_level())?;
+    wait_for_level(&cluster, |level| level == PREVIOUS_LEVEL).await?;
     check_no_rollout(&cluster, &all, "lowered").await?;
     for name in ["m1", "m2", "m3", "nodes"] {
-        restart(&cluster, name, &old.binary, &[])?;
+        restart(&cluster, name, &previous)?;
     }
     check_no_rollout(&cluster, &all, "downgraded").await?;
 
     let at_end = identities(&cluster, all.len()).await?;
-    ensure!(at_end == of_both_releases && at_end.is_superset(&of_old_release), "{at_end:?}");
+    ensure!(at_end == of_both_releases && at_end.is_superset(&of_previous_release), "{at_end:?}");
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! `trireme snapshot`: backups under load, restored into clusters of other sizes.
 
+#[path = "snapshot/missing_master.rs"]
+mod missing_master;
 #[path = "snapshot/past.rs"]
 mod past;
 

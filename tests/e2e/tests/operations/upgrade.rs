@@ -1,6 +1,6 @@
 //! Rolling upgrade and downgrade under load, without a failed request.
 //!
-//! From each earlier release ([`Build::releases`]) to the binary under test, and one master back.
+//! From the previous release to the binary under test, back, and up again.
 
 use std::error::Error as _;
 use std::sync::Arc;
@@ -10,20 +10,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use http::StatusCode;
 use serde_json::{Value, json};
-use tests_e2e::build::Build;
+use tests_e2e::build::{Build, PREVIOUS_LEVEL};
 use tests_e2e::client::NeverSent;
-use tests_e2e::cluster::{Cluster, binary};
+use tests_e2e::cluster::Cluster;
 use tests_e2e::{Client, Reply};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const WRITERS: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// This build's `raft_node::FEATURE_LEVEL`.
-const LEVEL: u64 = 12;
-/// Builds keep the history of objects from this level on.
-const HISTORY_LEVEL: u64 = 7;
-/// Builds honor request ids from this level on.
-const REQUEST_ID_LEVEL: u64 = 10;
+/// This build's `raft_state::FEATURE_LEVEL`.
+const LEVEL: u64 = 13;
 
 /// A client that reconnects after GOAWAY, as HTTP clients do, and retries requests that the old
 /// connection did not accept, or may not have accepted.
@@ -145,23 +141,22 @@ async fn write(
     (count, failures)
 }
 
-/// Waits until the leader reports this level of the cluster; its status.
-async fn wait_for_level(cluster: &Cluster, expected: u64) -> Result<Value> {
+/// Waits until the leader reports this level of the cluster.
+async fn wait_for_level(cluster: &Cluster, expected: u64) -> Result<()> {
     let begun = Instant::now();
     let mut status = Value::Null;
     while begun.elapsed() < TIMEOUT {
         status = cluster.standing(cluster.leader().await?).await?;
-        // Builds without levels report none.
-        if status["clusterLevel"].as_u64().unwrap_or(1) == expected {
-            return Ok(status);
+        if status["clusterLevel"] == expected {
+            return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     bail!("the cluster does not come to level {expected}: {status}")
 }
 
-/// Waits until all masters keep history from one revision on, which is this one or a later one.
-async fn wait_for_history(cluster: &Cluster, lowest: u64) -> Result<u64> {
+/// Waits until all masters keep history from one revision on, and returns it.
+async fn wait_for_history(cluster: &Cluster) -> Result<u64> {
     let begun = Instant::now();
     loop {
         let mut floors = Vec::new();
@@ -171,15 +166,12 @@ async fn wait_for_history(cluster: &Cluster, lowest: u64) -> Result<u64> {
             floors
                 .push(page["oldestRevision"].as_str().and_then(|floor| floor.parse::<u64>().ok()));
         }
-        if let Some(floor) =
-            floors[0].filter(|floor| *floor >= lowest && floors.iter().all(|all| *all == floors[0]))
+        if let Some(floor) = floors[0]
+            && floors.iter().all(|other| *other == Some(floor))
         {
             return Ok(floor);
         }
-        ensure!(
-            begun.elapsed() < TIMEOUT,
-            "the history begins at {floors:?}, and not from {lowest} on"
-        );
+        ensure!(begun.elapsed() < TIMEOUT, "the history begins at {floors:?}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -234,104 +226,93 @@ async fn check_request_ids(cluster: &Cluster, created: &mut Vec<Value>) -> Resul
     Ok(())
 }
 
-/// Entries that a master compressed while it led.
-async fn compressed(cluster: &Cluster, index: usize) -> Result<f64> {
-    let metrics = cluster.client(index).await?.get("/metrics").await?;
-    let text = String::from_utf8_lossy(&metrics.body).into_owned();
-    let line =
-        text.lines().find_map(|line| line.strip_prefix("trireme_raft_compressed_entries_total "));
-    Ok(line.context("the counter")?.parse()?)
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn rolling_upgrade_and_downgrade_fail_no_request() -> Result<()> {
-    for release in Build::releases() {
-        upgrade_and_downgrade(&release)
-            .await
-            .with_context(|| format!("from {}", release.binary.display()))?;
+/// Issues a token through each master. Then checks that each accepts these and all earlier ones.
+async fn check_tokens(cluster: &Cluster, tokens: &mut Vec<Value>) -> Result<()> {
+    const ISSUE: &str = "/api/v1/namespaces/default/serviceaccounts/default/token";
+    const REVIEW: &str = "/apis/authentication.k8s.io/v1/tokenreviews";
+    for master in 0..cluster.masters() {
+        let issued = cluster.client(master).await?.post(ISSUE, &json!({"spec": {}})).await?;
+        tokens.push(issued.success()?["status"]["token"].take());
+    }
+    for master in 0..cluster.masters() {
+        let client = cluster.client(master).await?;
+        for token in tokens.iter() {
+            let review =
+                client.post(REVIEW, &json!({"spec": {"token": token}})).await?.success()?;
+            ensure!(review["status"]["authenticated"] == true, "master {master}: {review}");
+        }
     }
     Ok(())
 }
 
-async fn upgrade_and_downgrade(previous: &Build) -> Result<()> {
-    let at_previous_level = Build::at_previous_level();
-    let cluster = Arc::new(Cluster::started_by(&previous.binary, 3, 0, &previous.variables)?);
-    let load = Load::start(&cluster);
-    let previous_level =
-        cluster.standing(0).await?["level"].as_u64().context("the release's level")?;
-    wait_for_level(&cluster, previous_level).await?;
-    load.wait_for_writes(100).await?;
+/// A cluster under load, and what its clients have got so far.
+struct Rollout {
+    cluster: Arc<Cluster>,
+    load: Load,
+    created_with_ids: Vec<Value>,
+    tokens: Vec<Value>,
+}
 
-    let mut created_with_ids = Vec::new();
-    for name in ["m1", "m2", "m3"] {
-        wait_for_level(&cluster, previous_level).await?;
-        if previous_level >= REQUEST_ID_LEVEL {
-            check_request_ids(&cluster, &mut created_with_ids).await?;
-        }
-        cluster.local_by(&binary(), &[], &["stop", name])?;
-        cluster.local_by(&binary(), &[], &["start", name])?;
-        load.wait_for_writes(50).await?;
+impl Rollout {
+    /// Restarts a master with another build, and checks the cluster at the level that follows.
+    async fn replace(&mut self, name: &str, build: &Build, level: u64) -> Result<()> {
+        self.cluster.local(&["stop", name])?;
+        self.cluster.local_by(&build.binary, &build.variables, &["start", name])?;
+        self.check(level).await.with_context(|| format!("after {name} became {build:?}"))
     }
-    let newest = wait_for_level(&cluster, LEVEL).await?;
-    ensure!(newest["level"] == LEVEL, "{newest}");
-    load.wait_for_writes(50).await?;
-    let leader = cluster.leader().await?;
-    ensure!(compressed(&cluster, leader).await? > 0.0, "the new level's compression is not used");
-    let history_begins = wait_for_history(&cluster, 1).await?;
-    check_request_ids(&cluster, &mut created_with_ids).await?;
-    cluster.local_by(&binary(), &[], &["renew"])?;
-    load.wait_for_writes(50).await?;
-    check_past(&cluster, history_begins + 20).await?;
 
+    async fn check(&mut self, level: u64) -> Result<()> {
+        self.load.wait_for_writes(50).await?;
+        wait_for_level(&self.cluster, level).await?;
+        check_request_ids(&self.cluster, &mut self.created_with_ids).await?;
+        check_tokens(&self.cluster, &mut self.tokens).await
+    }
+
+    async fn upgrade(&mut self) -> Result<()> {
+        for (name, level) in [("m1", PREVIOUS_LEVEL), ("m2", PREVIOUS_LEVEL), ("m3", LEVEL)] {
+            self.replace(name, &Build::current(), level).await?;
+        }
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rolling_upgrade_and_downgrade_fail_no_request() -> Result<()> {
+    let Some(previous) = Build::previous_release() else { return Ok(()) };
+    let cluster = Arc::new(Cluster::started_by(&previous.binary, 3, 0, &[])?);
+    let load = Load::start(&cluster);
+    load.wait_for_writes(100).await?;
+    let mut rollout = Rollout {
+        cluster: cluster.clone(),
+        load,
+        created_with_ids: Vec::new(),
+        tokens: Vec::new(),
+    };
+    rollout.check(PREVIOUS_LEVEL).await?;
+    let history_begins = wait_for_history(&cluster).await?;
+    let before_upgrade = revision(&cluster).await?;
+
+    rollout.upgrade().await?;
+    cluster.local(&["renew"])?;
+    rollout.load.wait_for_writes(50).await?;
     let before_downgrade = revision(&cluster).await?;
 
-    // Downgrade: first the cluster's level goes down, so that no newer formats are written, then
-    // builds are replaced.
-    let kept_low = (leader + 1) % 3;
-    let name = |index: usize| format!("m{}", index + 1);
-    cluster.local_by(&binary(), &[], &["stop", &name(kept_low)])?;
-    cluster.local_by(
-        &at_previous_level.binary,
-        &at_previous_level.variables,
-        &["start", &name(kept_low)],
-    )?;
-    wait_for_level(&cluster, 1).await?;
-    let leader = cluster.leader().await?;
-    let before = compressed(&cluster, leader).await?;
-    load.wait_for_writes(100).await?;
-    if cluster.leader().await? == leader {
-        // A batch may have been under way when the level changed.
-        ensure!(
-            compressed(&cluster, leader).await? <= before + 3.0,
-            "an older build could not read what is written"
-        );
+    // The cluster's level goes down first, so that no newer formats are written. The master that
+    // holds it down is replaced last.
+    rollout.replace("m3", &Build::at_previous_level(), PREVIOUS_LEVEL).await?;
+    for name in ["m1", "m2", "m3"] {
+        rollout.replace(name, &previous, PREVIOUS_LEVEL).await?;
     }
-    let downgraded = name((kept_low + 1) % 3);
-    cluster.local_by(&binary(), &[], &["stop", &downgraded])?;
-    cluster.local_by(&previous.binary, &previous.variables, &["start", &downgraded])?;
-    load.wait_for_writes(50).await?;
     let while_downgraded = revision(&cluster).await?;
-    load.wait_for_writes(50).await?;
 
-    let counts = load.end().await?;
-    for name in [downgraded, name(kept_low)] {
-        cluster.local_by(&binary(), &[], &["stop", &name])?;
-        cluster.local_by(&binary(), &[], &["start", &name])?;
+    rollout.upgrade().await?;
+    let counts = rollout.load.end().await?;
+    let begins = wait_for_history(&cluster).await?;
+    ensure!(begins == history_begins, "the history began at {history_begins}, now at {begins}");
+    for revision in [before_upgrade, before_downgrade, while_downgraded] {
+        check_past(&cluster, revision).await?;
     }
-    wait_for_level(&cluster, LEVEL).await?;
-    if previous_level < HISTORY_LEVEL {
-        // The master that went back has a gap in its history, so all drop what lies before.
-        check_past(&cluster, wait_for_history(&cluster, history_begins + 1).await?).await?;
-    } else {
-        let begins = wait_for_history(&cluster, 1).await?;
-        ensure!(
-            begins == history_begins,
-            "the history began at {history_begins}, and now begins at {begins}"
-        );
-        check_past(&cluster, before_downgrade).await?;
-        check_past(&cluster, while_downgraded).await?;
-    }
-    let listed = cluster.client(kept_low).await?.get(CONFIG_MAPS).await?.success()?;
+    let listed = cluster.client(0).await?.get(CONFIG_MAPS).await?.success()?;
     let found = listed["items"].as_array().context("items")?;
     let ours = found
         .iter()

@@ -246,21 +246,11 @@ async fn a_master_that_was_away_elects_one_that_came_back() -> Result<()> {
     Ok(())
 }
 
+/// Every certificate here is one that the previous release has issued.
 #[tokio::test(flavor = "multi_thread")]
 async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> {
-    for release in Build::releases() {
-        // Below the level that enforces revocations, whichever the release has.
-        let previous = release.lowered();
-        revoke_during_an_upgrade(&previous)
-            .await
-            .with_context(|| format!("from {}", release.binary.display()))?;
-    }
-    Ok(())
-}
-
-/// Every certificate here is one that the earlier release has issued.
-async fn revoke_during_an_upgrade(previous: &Build) -> Result<()> {
-    let cluster = Cluster::started_by(&previous.binary, 3, 0, &previous.variables)?;
+    let Some(previous) = &Build::previous_release() else { return Ok(()) };
+    let cluster = Cluster::started_by(&previous.binary, 3, 0, &[])?;
     let issue =
         "certs client --authority=pki --user=jane --group=system:masters --out=jane".split(' ');
     assert!(
@@ -277,10 +267,11 @@ async fn revoke_during_an_upgrade(previous: &Build) -> Result<()> {
     };
     restart("m1", &Build::current())?;
     assert_eq!(code(&cluster, 0, "jane/jane", "/api").await?, 200);
-    let said = trireme(&cluster, &format!("certs revoke --user=jane --server={}", cluster.api(0)))?;
-    assert!(said.contains("earlier build"), "{said}");
-    refused(&cluster, 0, "jane/jane").await?;
-    // The earlier build loads a state with a revocation, and keeps it.
+    trireme(&cluster, &format!("certs revoke --user=jane --server={}", cluster.api(0)))?;
+    for master in 0..3 {
+        refused(&cluster, master, "jane/jane").await?;
+    }
+    // The previous release loads a state with this build's revocation, and keeps it.
     for (name, build) in [("m2", previous), ("m2", &Build::current()), ("m3", &Build::current())] {
         restart(name, build)?;
     }

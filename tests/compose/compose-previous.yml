@@ -112,6 +112,7 @@ services:
   renew: &renew
     <<: *service
     network_mode: none
+    dns_opt: [] # Podman refuses any without a network.
     entrypoint: /trireme certs issue --every-hours=12
     command: >-
       --authority=/volumes/authority --admin=/volumes/admin --server=https://127.0.0.1:${TRIREME_PORT:-6440} --trust=/volumes/front
@@ -119,6 +120,7 @@ services:
       --node=worker-1a=/volumes/w1 --node=worker-1b=/volumes/w1 --node=worker-2a=/volumes/w2 --node=worker-2b=/volumes/w2
       --san=front --san=10.231.${TRIREME_NET:-88}.11 --san=10.231.${TRIREME_NET:-88}.12 --san=10.231.${TRIREME_NET:-88}.13
       --san=10.231.${TRIREME_NET:-88}.14 --san=10.231.${TRIREME_NET:-88}.15
+      --san=host.docker.internal --san=${TRIREME_SAN:-localhost}
     volumes: ["authority:/volumes/authority", "admin:/volumes/admin", "front-tls:/volumes/front", "w1-tls:/volumes/w1", "w2-tls:/volumes/w2",
               "m1-tls:/volumes/m1", "m2-tls:/volumes/m2", "m3-tls:/volumes/m3", "m4-tls:/volumes/m4", "m5-tls:/volumes/m5"]
   certs:
@@ -138,6 +140,11 @@ services:
     networks: [trireme]
     volumes: ["admin:/admin:ro"]
     depends_on: {}
+  trireme: # Any command: top, history, undo, doctor.
+    <<: *tool
+    entrypoint: /trireme
+    command: top
+    environment: {<<: *log, KUBECONFIG: /admin/kubeconfig, TRIREME_MASTERS: "m1:6443,m2:6443,m3:6443"}
   kubeconfig:
     <<: *tool
     entrypoint: /trireme
