@@ -17,7 +17,7 @@ jobs:
       # Nodes need namespaces, and a /tmp that is not an overlay. The setup action frees disk space in /host/usr.
       # The simulator and the rig keep their stores in /dev/shm, for which Docker's default is 64 MB.
       options: --privileged --init --volume /tmp --volume /usr:/host/usr --shm-size=4g
-    # Without the cache, earlier releases are built first.
+    # Without the cache, the previous release is built first.
     timeout-minutes: 300
     steps:
       - uses: actions/checkout@v5

@@ -64,11 +64,11 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          # Earlier releases are built from the history.
+          # The previous release is built from the history.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/setup
-      # CI's cache on the main branch has the earlier releases.
+      # CI's cache on the main branch has the previous release.
       - uses: actions/cache/restore@v5
         with:
           path: ~/.cache/trireme
