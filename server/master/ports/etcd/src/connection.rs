@@ -177,9 +177,8 @@ mod tests {
     /// SETTINGS_MAX_CONCURRENT_STREAMS in the server's first frame (RFC 9113, 6.5).
     async fn announced_limit(streams_max: u32) -> Option<u32> {
         let (mut client, socket) = tokio::io::duplex(1 << 10);
-        let service = hyper::service::service_fn(|_| async {
-            Ok::<_, Infallible>(Response::new(String::new()))
-        });
+        let service =
+            service_fn(|_| async { Ok::<_, Infallible>(http::Response::new(String::new())) });
         let builder = http_server(CallExecutor::default(), streams_max);
         let settings = async {
             client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
