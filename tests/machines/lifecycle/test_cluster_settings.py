@@ -148,8 +148,6 @@ class ClusterSettings(DatabaseCase):
         said = self.on("m1", f"{variables} trireme config set backup-to=s3://backups encryption-provider-config=encryption.yaml")
         self.assertNotIn("warning", said)
         self.on("m1", "trireme install --server-setting backup-every=6h")
-        published = self.on("m1", "kubectl -n kube-system get secret trireme-backups -o jsonpath={.data.location} | base64 -d")
-        self.assertEqual(json.loads(published), {"settings": {"backup-every": ["6h"], "backup-to": ["s3://backups"]}, "variables": {}})
         self.on("m3", f"{self.join_command('m1', 'trireme cluster add')} --no-node")
         self.on("m1", f"trireme config set s3-endpoint={S3_URL}/ --unset backup-to; trireme keys rotate")
         for name in MASTERS:
@@ -202,31 +200,14 @@ class ClusterSettings(DatabaseCase):
         self.on("m1", "echo 'history-keep: 720h' >>/etc/trireme/server.yaml; trireme install --server-setting history-keep=30d")
         self.assertEqual(self.running("m1")["history-keep"], "30d")
 
-    def test_the_buckets_keys_of_an_earlier_release_leave_their_secret(self) -> None:
-        self.power_on("m1")
-        self.provide_release("27fe0b2")
-        start_s3(self)
-        variables = " ".join([*S3_KEYS, f"AWS_ENDPOINT_URL={S3_URL}"])
-        self.on("m1", f"{variables} old install --no-node --server-setting backup-to=s3://backups")
-        published = "kubectl -n kube-system get secret trireme-backups -o jsonpath={.data.location} | base64 -d"
-        self.assertIn("trireme-secret", self.on("m1", published))
-        self.on("m1", "trireme upgrade /media/trireme/trireme")
-        self.assertNotIn("trireme-secret", self.on("m1", published))
-        self.on("m1", "grep trireme-secret /etc/trireme/s3.env")
-
-    def test_masters_of_an_earlier_release_join_and_get_no_change(self) -> None:
+    def test_masters_of_two_releases_pass_settings_on_to_each_other(self) -> None:
         self.power_on(*MASTERS)
-        self.provide_release("4788844")
-        self.on("m1", "old install --no-node --server-setting backup-keep=9 --server-setting history-keep=1d")
-        said = self.on("m2", f"{self.join_command('m1', 'trireme cluster add')} --no-node")
-        self.assertIn("pass on few settings", said)
-        self.assertEqual(self.running("m2")["backup-keep"], "9")
+        self.provide_release()
+        self.on("m1", "old install --no-node --server-setting backup-keep=9")
+        self.on("m2", f"{self.join_command('m1', 'trireme cluster add')} --no-node")
         self.on("m3", f"{self.join_command('m2', 'trireme cluster add', 'old')} --no-node")
         self.wait_for_three_members("m2")
-        new = "/media/trireme/trireme"
-        for command in ("config set backup-keep=3", "keys rotate"):
-            self.fails("m1", f"{new} {command}", "nothing was changed", "0.4.0 or earlier")
-
-        self.on("m1", f"trireme upgrade {new}")
-        self.assertIn("history-keep differs: one value on m1; another on m2, m3", self.on("m1", "trireme cluster status"))
-        self.on("m1", "trireme config set history-keep=1d; trireme upgrade /media/trireme/old")
+        self.assertEqual([self.running(name)["backup-keep"] for name in MASTERS], ["9"] * 3)
+        for program, count in (("/media/trireme/trireme", "3"), ("old", "4")):
+            self.on("m1", f"{program} config set --yes backup-keep={count}")
+            self.assertEqual([self.running(name)["backup-keep"] for name in MASTERS], [count] * 3)

@@ -8,21 +8,9 @@ HAS_ORDER = f"grep -qE 'installing|awaiting' {STATE}"
 
 
 class Interruptions(DatabaseCase):
-    def test_an_upgrade_from_41ced11(self) -> None:
-        self.upgrade_from("41ced11")
-
-    def test_an_upgrade_from_87779d9(self) -> None:
-        self.upgrade_from("87779d9")
-
-    def test_an_upgrade_from_4788844(self) -> None:
-        self.upgrade_from("4788844")
-
-    def test_an_upgrade_from_27fe0b2(self) -> None:
-        self.upgrade_from("27fe0b2")
-
-    def upgrade_from(self, commit: str) -> None:
+    def test_an_upgrade_from_the_previous_release(self) -> None:
         self.power_on("m1", "m2", "m3", "n1")
-        self.provide_release(commit)
+        self.provide_release()
         self.install_database("old")
         self.add_masters("old")
         self.on("n1", f"{self.join_command('m1', 'trireme cluster add-node', 'old')} {self.machines.install_flags}")

@@ -1,4 +1,4 @@
-"""A node on its way from 0.4.0 and back: its volumes keep their data, its pods resolve names, and no port opens unasked."""
+"""A node on its way from the previous release and back: its volumes keep their data, its pods resolve names, and no port opens unasked."""
 
 import json
 
@@ -16,18 +16,18 @@ READ_BACKUP = "cat /var/lib/kubelet/pods/*/volumes/kubernetes.io~local-volume/*/
 
 
 class NodeUpgrade(DatabaseCase):
-    def test_volumes_names_and_ports_from_0_4_0_and_back(self) -> None:
+    def test_volumes_names_and_ports_there_and_back(self) -> None:
         for image in ("busybox", "glibc-dns-testing"):
             images.build(image)
         self.power_on("m1")
-        self.provide_release("4788844")
+        self.provide_release()
         self.machines.shell("lan", "ip address add 172.31.9.1/24 dev br0")
         self.on("m1", f"ip address add {PUBLIC}/24 dev eth0; cat >/tmp/registries.yaml", REGISTRIES)
         self.on("m1", f"""old install {self.machines.install_flags} --registries=/tmp/registries.yaml \
               --address={PRIVATE} --virtual-address={VIRTUAL}
             kubectl run client --image=a.example.test/glibc-dns-testing:1 -- sh -c '{LOOKUPS}'
             kubectl run web --image=a.example.test/nginx:1; kubectl expose pod web --port=80 --type=LoadBalancer""")
-        self.create_volume("before", "hostPath")
+        self.create_volume("before")
         self.passes("m1", "kubectl logs client | grep ok")
 
         self.assertIn(f"node-external-ip={PUBLIC}", self.on("m1", "/media/trireme/trireme install"))
@@ -38,10 +38,11 @@ class NodeUpgrade(DatabaseCase):
         self.assertEqual(set(self.on("m1", "kubectl logs client").split()), {"ok"})
         self.check_local_volume()
 
-        self.on("m1", "old install; kubectl delete pods -l volume")
+        self.on("m1", "trireme install --server-setting level=$(old version | grep -oP 'level \\K\\d+')")
+        self.on("m1", "trireme upgrade /media/trireme/old; kubectl delete pods -l volume")
         self.check_volume("before")
         self.check_volume("after")
-        self.create_volume("downgraded", "hostPath")
+        self.create_volume("downgraded")
         self.on("m1", "kubectl delete statefulset/after pvc/v-after-0")
         self.passes("m1", "! kubectl get pv | grep v-after-0")
         self.on("m1", "trireme undo pvc/v-after-0 --yes; trireme undo statefulset/after --yes")
@@ -62,15 +63,15 @@ class NodeUpgrade(DatabaseCase):
         wait_for(f"responses from exactly {serving}", lambda: self.machines.shell("lan", visit).split() == serving)
 
     def check_local_volume(self) -> None:
-        directory = self.create_volume("after", "local")
-        self.assertEqual(self.on("m1", READ_BACKUP), "after\n")
+        directory = self.create_volume("after")
+        self.assertEqual(sorted(self.on("m1", READ_BACKUP).split()), ["after", "before"])
         # Root restores the directory under a pod. Its next container can read the files, and a backup sees them.
         self.on("m1", f"""rm -r {directory}; umask 077; mkdir {directory}; echo after >{directory}/rows
             kubectl exec after-0 -- touch /dev/shm/stop""")
         self.check_volume("after")
-        self.assertEqual(self.on("m1", READ_BACKUP), "after\n")
+        self.assertEqual(sorted(self.on("m1", READ_BACKUP).split()), ["after", "before"])
 
-    def create_volume(self, name: str, source: str) -> str:
+    def create_volume(self, name: str) -> str:
         """Starts a pod that writes its name to a new volume, and returns the directory."""
         labels = {"volume": name}
         container = {"name": "main", "image": "a.example.test/busybox:1", "volumeMounts": [{"name": "v", "mountPath": "/v"}],
@@ -84,7 +85,7 @@ class NodeUpgrade(DatabaseCase):
         self.passes("m1", f"kubectl exec {name}-0 -- sh -c 'echo {name} >/v/rows'")
         volume = self.on("m1", f"kubectl get pvc v-{name}-0 -o jsonpath={{.spec.volumeName}}")
         directory = f"{VOLUMES}/{volume}"
-        self.assertEqual(self.on("m1", f"kubectl get pv {volume} -o jsonpath={{.spec.{source}.path}}"), directory)
+        self.assertEqual(self.on("m1", f"kubectl get pv {volume} -o jsonpath={{.spec.local.path}}"), directory)
         return directory
 
     def check_volume(self, name: str) -> None:

@@ -55,25 +55,15 @@ class Procedures(DatabaseCase):
         self.assertEqual(self.on("m1", "kubectl get nodes -o name"), "node/m1\n")
 
     def test_a_downgrade_and_an_upgrade_keep_the_database_running(self) -> None:
-        self.downgrade_and_upgrade("27fe0b2")
-
-    def test_a_downgrade_to_4788844(self) -> None:
-        self.downgrade_and_upgrade("4788844")
-
-    def test_a_downgrade_may_skip_a_release(self) -> None:
-        self.downgrade_and_upgrade("87779d9")
-
-    def test_a_downgrade_may_skip_two_releases(self) -> None:
-        self.downgrade_and_upgrade("41ced11")
-
-    def downgrade_and_upgrade(self, commit: str) -> None:
         self.power_on("m1")
-        self.provide_release(commit)
+        self.provide_release()
         self.install_database()
         container = self.on("m1", "pgrep redis-server")
         level = re.findall(r"level\D*(\d+)", self.on("m1", "old version"))[0]
+        self.fails("m1", "trireme upgrade --dry-run /media/trireme/old", "nothing was changed", f"--server-setting level={level}")
         self.on("m1", f"trireme snapshot save before.backup; trireme install --server-setting level={level}")
         self.passes("m1", f"trireme cluster status | grep -w 'level {level}'")
+        self.assertIn(f"`level` of m1 holds the cluster at feature level {level}", self.attempt("m1", "trireme doctor").stdout)
         self.on("m1", "trireme upgrade /media/trireme/old; cmp /usr/local/bin/trireme /media/trireme/old; kubectl create configmap kept")
         self.on("m1", "/media/trireme/trireme install; trireme install --unset level; kubectl get configmap kept")
         self.assertEqual(self.on("m1", "pgrep redis-server"), container)

@@ -182,8 +182,7 @@ class Repairs(DatabaseCase):
         self.decline("m1", "trireme certs retire-ca", "will stop working")
         self.kill_and_repeat("m1", "trireme certs retire-ca")
         self.assertNotIn(old_ca, self.on("m1", "cat /etc/trireme/tls/ca.crt"))
-        # Earlier releases read the shorter name.
-        self.on("m1", "cd /var/lib/kubelet/pki; openssl verify -CAfile ca.crt m1.example.test.crt m1.example.crt")
+        self.on("m1", "cd /var/lib/kubelet/pki; openssl verify -CAfile ca.crt m1.example.test.crt")
         for step in ("add", "promote", "reencrypt", "retire"):
             self.on("m1", f"trireme keys {step} /etc/trireme/tls/secrets.key; systemctl restart trireme-server")
         self.kill_and_repeat("m1", "trireme uninstall --keep-data")
@@ -191,11 +190,9 @@ class Repairs(DatabaseCase):
         self.assertEqual(self.on("m1", "kubectl get secret kept -o jsonpath={.data.a} | base64 -d"), "b")
         self.check_rows()
 
-    def test_an_interrupted_upgrade_from_41ced11_is_completed(self) -> None:
+    def test_an_interrupted_upgrade_is_completed(self) -> None:
         self.power_on("m1")
-        self.provide_release("41ced11")
-        # That release stores the certificate of this name under a shorter one.
-        self.on("m1", "hostname m1.example.test")
+        self.provide_release()
         self.install_database("old")
         state = "/var/lib/trireme-upgrade/state.json"
         # The master's unit ends the command before it starts the new binary.

@@ -177,9 +177,8 @@ class Restore(DatabaseCase):
 
     def test_an_upgraded_machine_goes_back_in_time_and_then_loses_its_key(self) -> None:
         self.power_on("m1", "m2", "m3")
-        releases = [path for path in os.environ.get("TRIREME_RELEASES", "").split(":") if "41ced11" in path]
-        shutil.copy(releases[0] if releases else self.machines.folder / "media/trireme", self.machines.folder / "media/earlier")
-        self.on("m1", "earlier install --no-node --service-cluster-ip-range=10.77.0.0/16; /media/trireme/trireme install")
+        self.provide_release()
+        self.on("m1", "old install --no-node --service-cluster-ip-range=10.77.0.0/16; /media/trireme/trireme install")
         self.on("m1", "kubectl create secret generic db --from-literal=a=b; kubectl create configmap kept")
         self.passes("m1", f"trireme snapshot restore {BACKUPS} --at=0s --nearest --recovery-key=/etc/trireme/tls --dir=/tmp/trial")
         before = self.on("m1", "date --utc +%FT%T.%NZ; kubectl delete configmap kept >/dev/null").strip()

@@ -83,7 +83,7 @@ class StartPages(InstallationCase):
         for line in checks:
             self.type("m1", line)
 
-        # No release has `trireme install`, so the other build is this one with a further byte.
+        # The other build is this one with a further byte.
         # Emulated clocks drift apart by minutes, so one master would refuse the token of another.
         with self.undisturbed() if self.machines.slowness == 1 else contextlib.nullcontext():
             self.on("m1", "cp /media/trireme/trireme /var/lib/new; echo >>/var/lib/new; trireme upgrade /var/lib/new")

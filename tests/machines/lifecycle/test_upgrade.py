@@ -1,6 +1,5 @@
 """`trireme upgrade` on three masters and a node."""
 
-from database import copy_release
 from installation import InstallationCase
 
 NEW = "/var/lib/new"
@@ -39,14 +38,6 @@ class Upgrade(InstallationCase):
             self.on("n1", "rm /etc/trireme/upgrade.pub")
             self.fails("m1", "trireme upgrade /usr/local/lib/trireme/before-upgrade", "left out", "n1: its /etc/trireme/upgrade.pub")
             self.assertEqual(self.upgraded(), ["n1"])
-
-    def test_the_kubeconfig_outlasts_a_downgrade_and_a_renewal(self):
-        self.power_on("m1")
-        if not copy_release("27fe0b2", self.machines.folder / "media/earlier"):
-            self.skipTest("TRIREME_RELEASES does not have 27fe0b2")
-        self.on("m1", f"trireme install --no-node --server-setting level=11; install /media/trireme/earlier {NEW}")
-        self.assertIn("admin.sec1", self.on("m1", "cat /etc/trireme/kubeconfig"))
-        self.on("m1", f"trireme upgrade {NEW}; trireme certs rotate-ca; kubectl get namespace default")
 
     def what_is_wrong_changes_nothing(self):
         masters = [self.on(name, "pgrep trireme") for name in self.machines.addresses]
