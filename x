@@ -80,7 +80,7 @@ ensure_toolchain() {
     rust_is_new_enough || die "Rust $rust_version or newer is needed: see https://rustup.rs"
   fi
   limit_jobs
-  # For jemalloc, which otherwise compiles with -O3 -g3. A change of CFLAGS would compile ring and all its users again.
+  # For jemalloc, which otherwise compiles with -O3 -g3. A change of CFLAGS would compile AWS-LC and all its users again.
   export EXTRA_CFLAGS=${EXTRA_CFLAGS--O2 -g0}
 }
 
@@ -180,7 +180,7 @@ build_dev() {
 wrap_rustc() {
   # Ours calls the user's, such as sccache.
   local configured
-  configured=$(sed -nsE 's/^ *rustc-wrapper *= *"(.*)".*/\1/p' .cargo/config.toml "${CARGO_HOME:-$HOME/.cargo}/config.toml" 2>/dev/null | head -n 1) || true
+  configured=$(sed -nsE 's/^ *rustc-wrapper *= *"(.*)".*/\1/p' .cargo/local.toml "${CARGO_HOME:-$HOME/.cargo}/config.toml" 2>/dev/null | head -n 1) || true
   # An outer ./x has done this, and the wrapper must not call itself.
   [ "${RUSTC_WRAPPER:-}" -ef tests/rustc-wrapper.sh ] ||
     export TRIREME_OUTER_WRAPPER=${RUSTC_WRAPPER-${CARGO_BUILD_RUSTC_WRAPPER-$configured}} RUSTC_WRAPPER=$here/tests/rustc-wrapper.sh
