@@ -1,6 +1,6 @@
 """The peer protocol, the backup format and `trireme.v1` keep every method, field and value that the previous release had.
 
-`api/proto/released` has its list. A line may go only if that release never uses the field, no backup has it, and its number is reserved.
+`api/proto/released` has its list. A field may leave it only if no backup has it, and that release neither sets nor needs it.
 `test_protocols.py FOLDER` prints the list of the `.proto` files in a folder.
 """
 
