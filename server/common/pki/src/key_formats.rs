@@ -53,11 +53,14 @@ pub(crate) fn to_sec1(pem: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+    use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
     use base64::Engine;
     use base64::engine::general_purpose::STANDARD;
     use x509_parser::der_parser::parse_der;
 
     use super::*;
+    use crate::keyring::Keyring;
+    use crate::kubernetes_keys::derived_token_keys;
 
     /// The field `parameters` of an `ECPrivateKey` (RFC 5915) that names P-256.
     const NAMED_P256: &[u8] = b"\xa0\x0a\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
@@ -91,6 +94,54 @@ mod tests {
             ] {
                 assert_eq!(key_pair(&pem).unwrap().public_key_raw(), pair.public_key_raw());
             }
+        }
+    }
+
+    #[test]
+    fn a_key_in_pkcs1_is_written_as_pkcs8() {
+        let pair = KeyPair::generate_for(&PKCS_RSA_SHA256).unwrap();
+        let (_, pkcs8) = parse_der(pair.serialized_der()).unwrap();
+        let pkcs1 = pkcs8.as_sequence().unwrap()[2].as_slice().unwrap();
+
+        let read = key_pair(&pem::encode(&Pem::new("RSA PRIVATE KEY", pkcs1))).unwrap();
+
+        assert_eq!(read.serialize_pem(), pair.serialize_pem());
+    }
+
+    #[test]
+    fn an_ed25519_key_is_read_in_both_versions_of_pkcs8() {
+        let seed = [7; 32];
+        let pair = Ed25519KeyPair::from_seed_unchecked(&seed).unwrap();
+        let public = pair.public_key().as_ref();
+        let algorithm = b"\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20";
+        for parts in [
+            &[&b"\x30\x2e\x02\x01\x00"[..], algorithm, &seed][..],
+            &[b"\x30\x51\x02\x01\x01", algorithm, &seed, b"\x81\x21\x00", public],
+        ] {
+            let pem = pem::encode(&Pem::new("PRIVATE KEY", parts.concat()));
+            assert_eq!(key_pair(&pem).unwrap().public_key_raw(), public, "{pem}");
+        }
+    }
+
+    /// 0.6.0 reads a key only with its public key, in this layout.
+    #[test]
+    fn new_converted_and_derived_keys_have_one_layout() {
+        let before_scalar = b"\x30\x81\x87\x02\x01\x00\x30\x13\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\
+            \x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x04\x6d\x30\x6b\x02\x01\x01\x04\x20";
+        let new = crate::generate_key().unwrap();
+        let converted = key_pair(&to_sec1(&new.serialize_pem()).unwrap()).unwrap();
+        let derived = derived_token_keys(&Keyring::generate().unwrap()).unwrap().remove(0);
+        for pair in [new, converted, derived] {
+            let rest = pair.serialized_der().strip_prefix(before_scalar).unwrap();
+            assert_eq!(rest[32..], [b"\xa1\x44\x03\x42\x00", pair.public_key_raw()].concat());
+        }
+    }
+
+    #[test]
+    fn a_key_that_agents_cannot_verify_is_refused() {
+        for algorithm in [&rcgen::PKCS_ECDSA_P521_SHA512, &rcgen::PKCS_ML_DSA_44] {
+            let pem = KeyPair::generate_for(algorithm).unwrap().serialize_pem();
+            assert!(key_pair(&pem).is_err(), "{algorithm:?}");
         }
     }
 }

@@ -176,3 +176,63 @@ impl MessageDecrypter for Records<DecryptingKey> {
         Ok(message.into_plain_message())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::STANDARD;
+    use rustls::ContentType::ApplicationData;
+    use rustls::ProtocolVersion::TLSv1_2;
+
+    use super::*;
+
+    const TEXT: &[u8] = b"GET / HTTP/1.1";
+    const SEQUENCE: u64 = 5;
+    /// [`TEXT`] as `openssl enc` encrypts its record, by the length of the key. The MAC key is all
+    /// ones, and the cipher's all twos.
+    const RECORDS: [(usize, &str); 2] = [
+        (
+            16,
+            "AwMDAwMDAwMDAwMDAwMDA/wO9eWUc5bRY0/r2vaVQqg9QwOV/1fA01+OaVdhgnoo89z4+/rx3dgALZUBbaBakQ==",
+        ),
+        (
+            32,
+            "AwMDAwMDAwMDAwMDAwMDA85MHvMjt/upLWE8EG3yGmVuNNQzFf7FyCF336gjyYuC3EdeGwlVCD0fC3iT1Kd8zw==",
+        ),
+    ];
+
+    fn decrypt(key_bytes: usize, record: &[u8]) -> Result<Vec<u8>, Error> {
+        let mut record = record.to_vec();
+        let message = InboundOpaqueMessage::new(ApplicationData, TLSv1_2, &mut record);
+        let mut decrypter = Cbc { key_bytes }.decrypter([1; 32].into(), &vec![2; key_bytes]);
+        Ok(decrypter.decrypt(message, SEQUENCE)?.payload.to_vec())
+    }
+
+    #[test]
+    fn a_record_of_openssl_is_read_unless_it_is_damaged() {
+        for (key_bytes, record) in RECORDS {
+            let mut record = STANDARD.decode(record).unwrap();
+            assert_eq!(decrypt(key_bytes, &record).unwrap(), TEXT);
+            for length in 0..record.len() {
+                assert_eq!(decrypt(key_bytes, &record[..length]), Err(Error::DecryptError));
+            }
+            record[0] ^= 1;
+            assert_eq!(decrypt(key_bytes, &record), Err(Error::DecryptError));
+        }
+    }
+
+    #[test]
+    fn a_written_record_is_read_back() {
+        for (key_bytes, _) in RECORDS {
+            let key = vec![2; key_bytes];
+            let mut encrypter = Cbc { key_bytes }.encrypter([1; 32].into(), &key, &[]);
+            let message = OutboundPlainMessage {
+                typ: ApplicationData,
+                version: TLSv1_2,
+                payload: TEXT.into(),
+            };
+            let record = encrypter.encrypt(message, SEQUENCE).unwrap().payload;
+            assert_eq!(decrypt(key_bytes, record.as_ref()).unwrap(), TEXT);
+        }
+    }
+}
