@@ -7,7 +7,7 @@ use std::fs;
 use tests_tidy::root;
 
 /// The checks that no bug is recorded for. This number must not rise: see a new check fail first.
-const UNRECORDED: usize = 37;
+const UNRECORDED: usize = 36;
 
 fn read(path: &str) -> String {
     fs::read_to_string(root().join(path)).expect(path)
