@@ -11,7 +11,7 @@ use crate::{Action, Command, Entry, Expect, ObjectCommand, Payload, Snapshot};
 
 /// What an entry or a lease takes beside its key and value: the struct, its allocations, and its
 /// place in a tree.
-pub(crate) const OVERHEAD_BYTES: u64 = 160;
+pub const OVERHEAD_BYTES: u64 = 160;
 
 /// What a busy master takes with an empty store: code, the watch cache, and the buffers of log and
 /// state.
