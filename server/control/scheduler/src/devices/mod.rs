@@ -13,7 +13,7 @@ pub mod requests;
 use crate::model::Node;
 
 /// The declared feature of the nodes that honor `skipNodeOperations`.
-pub const OPTIONAL_NODE_OPERATIONS: &str = "DRAOptionalNodeOperations";
+const OPTIONAL_NODE_OPERATIONS: &str = "DRAOptionalNodeOperations";
 
 /// Whether a node can use devices that have `skipNodeOperations`.
 pub fn can_skip_operations(node: &Node) -> bool {

@@ -53,8 +53,6 @@ pub struct PodClass {
     /// `status.resourceClaimStatuses`
     pub generated_claims: Vec<PodResourceClaimStatus>,
     pub is_user_namespace_on_host_network: bool,
-    /// The names of the fields that it uses and an old agent ignores.
-    pub new_agent_fields: Vec<&'static str>,
     /// Set when the pods could not be decoded. The class then has their namespace and scheduler
     /// only, and gets no node.
     pub decoding_panic: Option<Panic>,
@@ -146,7 +144,6 @@ impl PodClass {
             generated_claims: pod.status().resource_claim_statuses().as_slice().to_vec(),
             is_user_namespace_on_host_network: spec.host_network() == Some(true)
                 && spec.host_users() == Some(false),
-            new_agent_fields: super::agent_fields::used_by(spec),
             decoding_panic: None,
         }
     }

@@ -1,6 +1,5 @@
 //! Pods and nodes, reduced to what scheduling depends on.
 
-mod agent_fields;
 mod class;
 mod node;
 mod pod;

@@ -9,9 +9,9 @@ use api_types::core::{self, ContainerImage, TaintEffect};
 
 use super::{Labels, Resources};
 
-/// The first minor version of Kubernetes whose agents know the fields of `agent_fields.rs`, and
-/// have a part in the preemption for a resize.
-const AGENT_MINOR_MIN: u32 = 38;
+/// The major and minor version of the release before this one. An older agent would silently ignore
+/// fields of its pods, such as the owners of files.
+const OLDEST_AGENT_RELEASE: (u32, u32) = (0, 6);
 
 /// A node. A heartbeat changes none of these fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,7 +21,8 @@ pub struct Node {
     pub(crate) is_cordoned: bool,
     /// Whether its agent only pretends to run containers.
     pub(crate) is_simulated: bool,
-    /// Whether its agent is Trireme's, and older than [`AGENT_MINOR_MIN`].
+    /// Whether its agent is Trireme's, runs real containers, and is older than
+    /// [`OLDEST_AGENT_RELEASE`].
     pub(crate) has_old_agent: bool,
     pub(crate) forbids_resize_preemption: bool,
     pub(crate) taints: Vec<Taint>,
@@ -45,16 +46,16 @@ impl Node {
         let node = core::Node::of(object);
         let spec = node.spec();
         let status = node.status();
+        let info = status.node_info();
+        let is_simulated = info.container_runtime_version().starts_with("simulated://");
         Self {
             name: node.metadata().name().into(),
             labels: node.metadata().labels().clone(),
             is_cordoned: spec.unschedulable() == Some(true),
-            is_simulated: status
-                .node_info()
-                .container_runtime_version()
-                .starts_with("simulated://"),
-            has_old_agent: agent_minor(status.node_info().kubelet_version())
-                .is_some_and(|minor| minor < AGENT_MINOR_MIN),
+            is_simulated,
+            has_old_agent: !is_simulated
+                && agent_release(info.kubelet_version())
+                    .is_some_and(|release| release < OLDEST_AGENT_RELEASE),
             forbids_resize_preemption: !spec
                 .pod_preemption_policy()
                 .disable_resize_preemption()
@@ -71,10 +72,11 @@ impl Node {
     }
 }
 
-/// The 37 of `v1.37.0-trireme-0.5.0`; `None` for a kubelet.
-fn agent_minor(kubelet_version: &str) -> Option<u32> {
-    let (kubernetes, _) = kubelet_version.split_once("-trireme-")?;
-    kubernetes.split('.').nth(1)?.parse().ok()
+/// The 0 and 6 of `v1.38.0-trireme-0.6.0`; `None` for a kubelet, and for a node without a version.
+fn agent_release(kubelet_version: &str) -> Option<(u32, u32)> {
+    let (_, release) = kubelet_version.split_once("-trireme-")?;
+    let mut numbers = release.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }
 
 fn sizes(image: &ContainerImage) -> impl Iterator<Item = (Text, i64)> {

@@ -12,7 +12,6 @@ use api_types::core::{PodResourceClaim, PodResourceClaimStatus};
 use api_types::resource::ResourceClaim;
 use serde::Deserialize;
 
-use super::node_declared_features::OLD_AGENT;
 use crate::cache::{Cluster, NodeIndex, NodeInfo, Objects, Resource, key_of};
 use crate::devices::allocator::{AllocationError, Solution, allocate};
 use crate::devices::requests::UnallocatedClaim;
@@ -220,16 +219,6 @@ impl Claims {
         solution.claims.extend_from_slice(&all.allocated);
         Ok(solution)
     }
-
-    /// Whether a node that cannot serve the claims could do so after an upgrade of its agent.
-    fn needs_upgrade(&self, node: &Node, objects: &Objects) -> bool {
-        if !node.has_old_agent {
-            return false;
-        }
-        let mut upgraded = node.clone();
-        upgraded.declared_features.push(devices::OPTIONAL_NODE_OPERATIONS.into());
-        self.solve(&upgraded, objects).is_ok()
-    }
 }
 
 impl PluginState for Claims {
@@ -247,11 +236,7 @@ impl PluginState for Claims {
     }
 
     fn reasons(&self, _: Rejection, info: &NodeInfo, cluster: &Cluster) -> Vec<String> {
-        let mut reasons = Vec::from_iter(self.solve(&info.node, &cluster.objects).err());
-        if self.needs_upgrade(&info.node, &cluster.objects) {
-            reasons.push(format!("{OLD_AGENT} skipNodeOperations"));
-        }
-        reasons
+        Vec::from_iter(self.solve(&info.node, &cluster.objects).err())
     }
 
     fn normalize_score(&self, nodes: &[NodeIndex], cluster: &Cluster) -> Vec<i64> {

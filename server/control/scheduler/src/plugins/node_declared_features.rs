@@ -1,5 +1,5 @@
 //! NodeDeclaredFeatures: a pod that needs a feature of the kubelet goes to a node that declares it
-//! (KEP-5328). Where Kubernetes has no such feature, the version of a Trireme agent decides.
+//! (KEP-5328). A Trireme agent that is older than the release before this one gets no pod.
 
 use std::sync::Arc;
 
@@ -18,9 +18,6 @@ pub const PLUGIN: Registration = Registration {
     build: |_| Ok(Box::new(NodeDeclaredFeatures)),
 };
 
-/// The name of a field follows.
-pub(super) const OLD_AGENT: &str = "node(s) had an agent that is too old for";
-
 struct NodeDeclaredFeatures;
 
 impl Plugin for NodeDeclaredFeatures {
@@ -32,11 +29,7 @@ impl Plugin for NodeDeclaredFeatures {
         if pod.class.is_user_namespace_on_host_network {
             needed.push("UserNamespacesHostNetworkSupport".into());
         }
-        let fields = pod.class.new_agent_fields.clone();
-        if needed.is_empty() && fields.is_empty() {
-            return Ok(None);
-        }
-        Ok(Some(Box::new(Needed { features: needed, fields })))
+        Ok(Some(Box::new(Needed { features: needed })))
     }
 
     fn queueing_hint(&self, _: &PodClass, event: ClusterEvent<'_>) -> bool {
@@ -46,23 +39,14 @@ impl Plugin for NodeDeclaredFeatures {
 
 struct Needed {
     features: Vec<Text>,
-    /// [`PodClass::new_agent_fields`]
-    fields: Vec<&'static str>,
 }
 
 impl PluginState for Needed {
     fn filter(&self, info: &NodeInfo, _: &Cluster) -> Result<(), Rejection> {
-        Rejection::unresolvable(OLD_AGENT)
-            .unless(self.fields.is_empty() || !info.node.has_old_agent)?;
+        Rejection::unresolvable("node(s) had a Trireme agent that is too old and must be upgraded")
+            .unless(!info.node.has_old_agent)?;
         let has_all =
             self.features.iter().all(|feature| info.node.declared_features.contains(feature));
         Rejection::unresolvable("node(s) didn't match Pod's required features").unless(has_all)
-    }
-
-    fn reasons(&self, rejection: Rejection, info: &NodeInfo, _: &Cluster) -> Vec<String> {
-        if self.fields.is_empty() || !info.node.has_old_agent {
-            return vec![rejection.reason.to_owned()];
-        }
-        self.fields.iter().map(|field| format!("{OLD_AGENT} {field}")).collect()
     }
 }

@@ -16,8 +16,7 @@ impl Scheduler {
     pub(super) fn attempt_resize(&mut self, pod: &Arc<Pod>, profile: &Profile) {
         // This plugin's hint covers changes of nodes, and pods that leave or shrink.
         let waits_for = Some(profile.set_of(node_resources_fit::PLUGIN.name));
-        // An old agent never removes the condition of an evaluation. Its node may also be unable to
-        // opt out yet: the API drops `podPreemptionPolicy` until all masters are upgraded.
+        // An old agent keeps its pods, and its node would take no replacement for a victim.
         let node = self.cluster.find(&pod.node_name).map(|node| self.cluster.node(node));
         let Some(info) = node.filter(|info| !info.node.has_old_agent) else {
             return self.queue.fail(pod, waits_for, self.now_us);

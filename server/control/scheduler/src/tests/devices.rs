@@ -272,10 +272,8 @@ fn skipped_node_operations_need_the_declared_feature() {
     let mut world = with_devices(json!([{"name": "a"}]));
     let spec = json!({"nodeName": null, "allNodes": true, "skipNodeOperations": ["*"]});
     world.put(ResourceSlice, "n2", json!({"spec": spec}));
-    world.run_version("n1", OLD_AGENT);
-    let too_old = "1 node(s) had an agent that is too old for skipNodeOperations";
     assert_eq!(allocate(&mut world, [exactly(json!({}))]), [""]);
-    assert_eq!(world.fate("p0"), format!("{too_old}, 3 cannot allocate all claims"));
+    assert_eq!(world.fate("p0"), "3 cannot allocate all claims");
 
     world.put(Node, "n3", json!({"status": {"declaredFeatures": ["DRAOptionalNodeOperations"]}}));
     world.settle();
@@ -285,5 +283,5 @@ fn skipped_node_operations_need_the_declared_feature() {
 
     let second = merged(uses("c0"), &json!({"nodeSelector": {"host": "n1"}}));
     let fate = world.schedule("second", &second);
-    assert!(fate.starts_with(too_old), "{fate}");
+    assert!(fate.starts_with("1 resourceclaim not available on the node"), "{fate}");
 }

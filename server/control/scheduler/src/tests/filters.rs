@@ -216,45 +216,37 @@ fn pod_affinity_follows_the_labels_of_namespaces() {
 }
 
 #[test]
-fn new_fields_wait_for_a_new_agent() {
-    let volume = |source: Value| json!({"volumes": [merged(json!({"name": "v"}), &source)]});
-    let projected = |source: Value| volume(json!({"projected": {"sources": [source]}}));
-    let container = |fields: Value| json!({"containers": [fields]});
-    let get = |protocol: &str| json!({"httpGet": {"protocol": protocol}});
-    let items = json!({"items": [{"user": 0}]});
-    let owner = "defaultUser or user of a volume";
-    let http2 = "httpGet.protocol HTTP2";
-    for (spec, field) in [
-        (volume(json!({"emptyDir": {"mode": 0}})), "emptyDir.mode"),
-        (volume(json!({"secret": {"defaultUser": 1}})), owner),
-        (volume(json!({"configMap": items})), owner),
-        (volume(json!({"downwardAPI": items})), owner),
-        (projected(json!({"secret": items})), owner),
-        (projected(json!({"serviceAccountToken": {"user": 1}})), owner),
-        (container(json!({"readinessProbe": get("HTTP2")})), http2),
-        (container(json!({"lifecycle": {"preStop": get("HTTP2")}})), http2),
-        (json!({"initContainers": [{"startupProbe": {"grpc": {"mode": "TLS"}}}]}), "grpc.mode TLS"),
-        (volume(json!({"emptyDir": {}})), ""),
-        (volume(json!({"secret": {"items": [{"key": "user", "mode": 256}]}})), ""),
-        (container(json!({"readinessProbe": get("HTTP1")})), ""),
-        (container(json!({"livenessProbe": {"grpc": {"mode": "Plaintext"}}})), ""),
-    ] {
-        let mut world = World::new();
-        ["n1", "n2", "n3"].into_iter().for_each(|node| world.run_version(node, OLD_AGENT));
-        let fate = world.schedule("p", &spec);
-        if field.is_empty() {
-            assert!(fate.starts_with('n'), "{spec}: {fate}");
-            continue;
-        }
-        assert_eq!(fate, format!("3 node(s) had an agent that is too old for {field}"), "{spec}");
-        world.run_version("n2", NEW_AGENT);
-        world.settle();
-        assert_eq!(world.fate("p"), "n2", "{spec}");
-    }
+fn an_old_agent_gets_no_pod_until_it_is_upgraded() {
+    let mut world = World::new();
+    assert_eq!(world.schedule("kept", &json!({"nodeSelector": {"host": "n1"}})), "n1");
+    ["n1", "n2", "n3"].into_iter().for_each(|node| world.run_version(node, OLD_AGENT));
+    assert_eq!(
+        world.schedule("p", &json!({"tolerations": [{"operator": "Exists"}]})),
+        "3 node(s) had a Trireme agent that is too old and must be upgraded"
+    );
+    assert_eq!(world.fate("kept"), "n1");
+
+    world.run_version("n2", NEW_AGENT);
+    world.settle();
+    assert_eq!(world.fate("p"), "n2");
 }
 
 #[test]
-fn an_old_kubelet_gets_new_fields_as_with_kube_scheduler() {
-    let kubelet = json!({"status": {"nodeInfo": {"kubeletVersion": "v1.36.2"}}});
-    check(&kubelet, NONE, json!({"volumes": [{"name": "v", "emptyDir": {"mode": 448}}]}), [""; 3]);
+fn only_a_real_agent_of_trireme_can_be_too_old() {
+    for (version, runtime, is_too_old) in [
+        (OLD_AGENT, "containerd://2.0.0", true),
+        (OLD_AGENT, "simulated://1", false),
+        (NEW_AGENT, "containerd://2.0.0", false),
+        ("v1.42.0-trireme-0.10.0", "containerd://2.0.0", false),
+        ("v1.42.0-trireme-1.0.0", "containerd://2.0.0", false),
+        ("v1.36.0-trireme-dev", "containerd://2.0.0", false),
+        ("v1.36.2", "containerd://2.0.0", false),
+        ("", "", false),
+    ] {
+        let info = json!({"kubeletVersion": version, "containerRuntimeVersion": runtime});
+        let mut world = World::new();
+        world.put(Node, "n1", json!({"status": {"nodeInfo": info}}));
+        let fate = world.schedule("p", &json!({"nodeSelector": {"host": "n1"}}));
+        assert_eq!(fate != "n1", is_too_old, "{version} {runtime}: {fate}");
+    }
 }
