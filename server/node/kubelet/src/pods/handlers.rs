@@ -31,7 +31,7 @@ pub enum Outcome {
     /// A success, with something to tell the user.
     Warning(String),
     Failure(String),
-    /// The probe could not be made, which says nothing about the container.
+    /// The probe could not be made or finished. It counts neither as a success nor as a failure.
     Unknown(String),
 }
 
@@ -113,24 +113,7 @@ impl Subject<'_> {
 
     async fn http_probe(&self, action: &HTTPGetAction, deadline: Instant) -> Result<Outcome> {
         let request = self.request(action, PROBE_PROGRAM)?.with_protocol_of(action);
-        let answer = within(deadline, request.send()).await?;
-        let status = answer.status();
-        // The status decides. The kubelet takes a broken body for an error, which would keep pods
-        // unready that earlier releases have accepted.
-        let body = within(deadline, http_get::read_body(answer.into_body())).await;
-        ensure!(
-            status.is_success() || status.is_redirection(),
-            "HTTP probe failed with statuscode: {}",
-            status.as_u16()
-        );
-
-        if status.is_redirection() {
-            let body = body.unwrap_or_default();
-            return Ok(Outcome::Warning(format!(
-                "Probe terminated redirects, Response body: {body}"
-            )));
-        }
-        Ok(Outcome::Success)
+        http_outcome(request, deadline).await
     }
 
     /// The caller limits the time.
@@ -189,6 +172,23 @@ fn explain_grpc(error: anyhow::Error, server: &Address) -> anyhow::Error {
     error.context(format!("error: {what}"))
 }
 
+/// As in the kubelet, a body that stalls or breaks off is an error of the probe, whatever the
+/// status: a container does not become ready or started by it, and is not restarted for it.
+async fn http_outcome(request: HttpGet, deadline: Instant) -> Result<Outcome> {
+    let answer = within(deadline, request.send()).await?;
+    let status = answer.status();
+    let body = match within(deadline, http_get::read_body(answer.into_body())).await {
+        Ok(body) => body,
+        Err(error) => return Ok(Outcome::Unknown(format!("reading the body: {error:#}"))),
+    };
+
+    if status.is_redirection() {
+        return Ok(Outcome::Warning(format!("Probe terminated redirects, Response body: {body}")));
+    }
+    ensure!(status.is_success(), "HTTP probe failed with statuscode: {}", status.as_u16());
+    Ok(Outcome::Success)
+}
+
 /// Any status is a success. The hook lasts until its response has ended.
 async fn http_hook(request: HttpGet) -> Result<HookEnd> {
     let (answer, end) = match request.clone().send().await {
@@ -208,4 +208,61 @@ async fn within<T>(deadline: Instant, step: impl Future<Output = Result<T>>) -> 
 
 fn output(ended: &ExecSyncResponse) -> String {
     String::from_utf8_lossy(&[&ended.stdout[..], &ended.stderr].concat()).into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// The outcome of a probe of a server that sends `response`, and then closes or stalls.
+    async fn outcome_of(response: String, stalls: bool, limit: Duration) -> &'static str {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let server = tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(b"\r\n\r\n") {
+                request.push(stream.read_u8().await.unwrap());
+            }
+            stream.write_all(response.as_bytes()).await.unwrap();
+            if stalls {
+                std::future::pending::<()>().await;
+            }
+        });
+
+        let request = HttpGet::new(HTTPGetAction::of(&json!({})), &address, "agent").unwrap();
+        let outcome = http_outcome(request, Instant::now() + limit).await;
+        server.abort();
+        match outcome {
+            Ok(Outcome::Success) => "success",
+            Ok(Outcome::Warning(_)) => "warning",
+            Ok(Outcome::Unknown(_)) => "unknown",
+            Ok(Outcome::Failure(_)) | Err(_) => "failure",
+        }
+    }
+
+    #[tokio::test]
+    async fn an_http_probe_needs_the_first_10_kib_of_the_body() {
+        for (status, length, sent, stalls, expected) in [
+            (200, 2, 2, false, "success"),
+            (200, 2, 2, true, "success"),
+            (200, 20_000, 10_240, true, "success"),
+            (200, 20_000, 10_239, false, "unknown"),
+            (200, 2, 0, false, "unknown"),
+            (200, 2, 0, true, "unknown"),
+            (300, 2, 2, false, "warning"),
+            (500, 2, 2, false, "failure"),
+            (500, 2, 1, false, "unknown"),
+        ] {
+            let body = "x".repeat(sent);
+            let response = format!("HTTP/1.1 {status} A\r\nContent-Length: {length}\r\n\r\n{body}");
+            let limit = seconds(if stalls && sent == 0 { 2 } else { 60 });
+            let outcome = outcome_of(response, stalls, limit).await;
+            assert_eq!(outcome, expected, "{status} {length} {sent} {stalls}");
+        }
+    }
 }

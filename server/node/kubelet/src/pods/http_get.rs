@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use api_http::{Address, Route, Stream, http1};
 use api_types::View;
 use api_types::core::{HTTPGetAction, HTTPProtocol};
-use http::header::{self, HeaderName};
+use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, Request, Response, Uri};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
@@ -44,7 +44,9 @@ impl HttpGet {
 
         let mut headers = HeaderMap::new();
         for given in action.http_headers() {
-            headers.append(HeaderName::try_from(given.name())?, given.value().parse()?);
+            // A value that is parsed from text must be ASCII, and Go sends any.
+            let value = HeaderValue::from_bytes(given.value().as_bytes())?;
+            headers.append(HeaderName::try_from(given.name())?, value);
         }
         for (name, value) in [
             (header::USER_AGENT, user_agent),
@@ -115,7 +117,7 @@ impl HttpGet {
         if self.protocol == HTTPProtocol::Http2 && url.scheme() == "http" {
             return send_h2c(stream, request).await;
         }
-        Ok(http1::send(Box::new(RequestFirst::new(stream)), request).await?)
+        Ok(http1::send(Box::new(TolerantStream::new(stream)), request).await?)
     }
 }
 
@@ -134,21 +136,26 @@ async fn send_h2c(stream: Box<dyn Stream>, request: Request<()>) -> Result<Respo
     Ok(sender.send_request(Request::from_parts(head, String::new())).await?)
 }
 
-/// A connection that is not read before something was written to it. A health endpoint such as
-/// `nc -l <response` answers without waiting for the request, which hyper takes for an error.
-struct RequestFirst<S> {
+/// A connection that accepts two habits of small servers, as Go's client does.
+///
+/// `nc -l <response` answers without waiting for the request, which hyper takes for an error. So
+/// the connection is not read before something was written to it.
+///
+/// Python's `http.server` ends TLS without `close_notify`, which rustls takes for an error. Here it
+/// is the end of the stream, and hyper checks whether the response is complete.
+struct TolerantStream<S> {
     stream: S,
     has_written: bool,
     reader: Option<Waker>,
 }
 
-impl<S> RequestFirst<S> {
+impl<S> TolerantStream<S> {
     fn new(stream: S) -> Self {
         Self { stream, has_written: false, reader: None }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for RequestFirst<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for TolerantStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut task::Context<'_>,
@@ -158,11 +165,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for RequestFirst<S> {
             self.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        match Pin::new(&mut self.stream).poll_read(context, buffer) {
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Poll::Ready(Ok(()))
+            }
+            other => other,
+        }
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for RequestFirst<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for TolerantStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut task::Context<'_>,
@@ -215,7 +227,7 @@ pub async fn read_body(mut body: Incoming) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use api_json::{Value, json};
-    use tokio::io::AsyncWriteExt;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -256,8 +268,41 @@ mod tests {
     async fn a_response_may_arrive_before_the_request_is_sent() {
         let (client, mut server) = tokio::io::duplex(1024);
         server.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
-        let answer = http1::send(Box::new(RequestFirst::new(client)), Request::new(())).await;
+        let answer = http1::send(Box::new(TolerantStream::new(client)), Request::new(())).await;
         assert_eq!(answer.unwrap().status(), 200);
+    }
+
+    /// A reader that fails as rustls does at an end without `close_notify`.
+    struct AbruptEnd;
+
+    impl AsyncRead for AbruptEnd {
+        fn poll_read(
+            self: Pin<&mut Self>,
+            _: &mut task::Context<'_>,
+            _: &mut ReadBuf<'_>,
+        ) -> Poll<io::Result<()>> {
+            Poll::Ready(Err(io::ErrorKind::UnexpectedEof.into()))
+        }
+    }
+
+    #[tokio::test]
+    async fn a_complete_body_needs_no_close_notify() {
+        for (response, expected) in [
+            ("HTTP/1.0 200 OK\r\n\r\nok", Some("ok")),
+            ("HTTP/1.0 200 OK\r\nContent-Length: 3\r\n\r\nok", None),
+        ] {
+            let stream = tokio::io::join(response.as_bytes().chain(AbruptEnd), tokio::io::sink());
+            let answer = http1::send(Box::new(TolerantStream::new(stream)), Request::new(())).await;
+            let body = read_body(answer.unwrap().into_body()).await;
+            assert_eq!(body.ok().as_deref(), expected, "{response}");
+        }
+    }
+
+    #[test]
+    fn a_header_may_have_any_text_but_a_line_break() {
+        let action = |value: &str| json!({"httpHeaders": [{"name": "x-city", "value": value}]});
+        assert_eq!(request(&action("Zürich")).headers["x-city"].as_bytes(), "Zürich".as_bytes());
+        assert!(HttpGet::new(HTTPGetAction::of(&action("a\r\nb: c")), "a:1", "agent").is_err());
     }
 
     #[tokio::test]
