@@ -1,4 +1,4 @@
-"""The protocols of probes, the owners and modes of volumes, and the resize of a volume in memory."""
+"""The protocols of probes, a pod's limits, the owners and modes of volumes, and the resize of a volume in memory."""
 
 import shutil
 import subprocess
@@ -91,6 +91,14 @@ class Probes(Case):
                     nodes.until(f"pods/{name}", holds)
 
 
+class Limits(Case):
+    def test_a_container_with_a_limit_of_zero_has_its_pods(self):
+        self.create("zero", container(resources={"limits": {"memory": "0"}}), resources={"limits": {"memory": "32Mi"}})
+        found = nodes.until("pods/zero", holds)
+        self.assertEqual(found["status"]["resources"]["limits"], {"memory": "32Mi"})
+        self.assertEqual(self.exec("zero", "cd /sys/fs/cgroup; cat memory.max || cat memory/memory.limit_in_bytes"), str(32 << 20))
+
+
 class Volumes(Case):
     def test_files_have_their_users_and_empty_dirs_their_modes(self):
         nodes.call("POST", "configmaps", {"metadata": {"name": "data"}, "data": {"a": "1"}})
@@ -107,6 +115,20 @@ class Volumes(Case):
             nodes.until(f"pods/owners{index}", holds)
             found = self.exec(f"owners{index}", f"cd /v; stat -Lc '%a %u:%g' {' '.join(expected)}").splitlines()
             self.assertEqual(found, [pair[index] for pair in expected.values()])
+
+    def test_a_restarted_agent_leaves_the_modes_of_a_running_pod(self):
+        self.create("private", container(volumeMounts=[{"name": "v", "mountPath": "/v"}]),
+                    volumes=[{"name": "v", "emptyDir": {}}], securityContext={"fsGroup": 7})
+        nodes.until("pods/private", holds)
+        self.exec("private", "touch /v/key; chmod 00700 /v; chmod 600 /v/key")
+        modes = self.exec("private", "stat -c %a /v /v/key")
+
+        nodes.kill("n1")
+        nodes.start("n1")
+        # An ephemeral container starts only when the agent has set up all volumes again.
+        nodes.call("PATCH", "pods/private/ephemeralcontainers", {"spec": {"ephemeralContainers": [container(name="later")]}})
+        nodes.until("pods/private", lambda found: "running" in found["status"]["ephemeralContainerStatuses"][0]["state"])
+        self.assertEqual(self.exec("private", "stat -c %a /v /v/key"), modes)
 
     def start_with_memory_volume(self, name, **empty_dir):
         user = container(volumeMounts=[{"name": "v", "mountPath": "/v"}],

@@ -11,8 +11,8 @@ use api_types::{Field, View};
 use tokio::time::{Instant, sleep, timeout};
 use trireme_pod_planner::policy::eviction::EVICTED;
 use trireme_pod_planner::spec::containers::{self, Container, Role};
-use trireme_pod_planner::spec::redaction;
-use trireme_pod_planner::sync::{self, Action, Instance, Observed, Target, report, resize};
+use trireme_pod_planner::spec::{limits, redaction};
+use trireme_pod_planner::sync::{self, Action, Instance, Observed, Target, report};
 
 use super::handlers::{HookEnd, Subject};
 use super::{config, images};
@@ -364,7 +364,7 @@ impl Executor {
         let Instance { name, attempt, .. } = self.instance(&id)?;
         let spec =
             containers::named(&self.pod, name).context("the container is not in the spec")?.spec;
-        let resources = config::container_resources(&self.context, &self.pod, spec);
+        let resources = config::container_resources(&self.context, &self.pod, &self.observed, spec);
 
         // With cgroup v2, a limit below the usage would make the kernel kill the container.
         let stats = self.context.runtime.stats().await?;
@@ -383,7 +383,7 @@ impl Executor {
         Ok(Done::Resized {
             id,
             resources: spec.resources().present().cloned(),
-            inherited_limits: resize::inherited_limits(&self.pod, spec),
+            inherited_limits: limits::inherited_limits(&self.pod, spec),
         })
     }
 

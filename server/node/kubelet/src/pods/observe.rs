@@ -8,10 +8,10 @@ use std::io::{self, Read, Seek, SeekFrom};
 use anyhow::Result;
 use api_types::core::{ContainerUser, Pod, ResourceRequirements, TerminationMessagePolicy};
 use api_types::{View, typed};
-use trireme_pod_planner::spec::{containers, redaction};
-use trireme_pod_planner::sync::{Health, Instance, Observed, Sandbox, State, resize};
+use trireme_pod_planner::spec::{containers, limits, redaction};
+use trireme_pod_planner::sync::{Health, Instance, Observed, Sandbox, State};
 
-use super::config::{BACKOFF_ANNOTATION, IMAGE_ANNOTATION};
+use super::config::{BACKOFF_ANNOTATION, IMAGE_ANNOTATION, RULES_LABEL};
 use crate::cluster::uid;
 use crate::context::Context;
 use crate::cri::{self, ContainerState, SandboxState};
@@ -35,14 +35,17 @@ pub async fn refresh(context: &Context, pod: &Pod, observed: &mut Observed) -> R
             Some(known) => known.ips.clone(),
             None if !ready => Vec::new(),
             None if pod.spec().host_network() == Some(true) => vec![context.address.clone()],
-            None => Sandbox::first_of_each_family(context.runtime.sandbox_ips(&listed.id).await?),
+            None => context.runtime.sandbox_ips(&listed.id).await?,
         };
-        sandboxes.push(Sandbox {
+        let mut sandbox = Sandbox {
             id: listed.id,
             attempt: listed.metadata.unwrap_or_default().attempt,
             ready,
-            ips,
-        });
+            ips: Vec::new(),
+            is_legacy: !listed.labels.contains_key(RULES_LABEL),
+        };
+        sandbox.set_ips(ips, &context.address);
+        sandboxes.push(sandbox);
     }
 
     let mut instances = Vec::new();
@@ -107,7 +110,7 @@ async fn inspect(
         .map(ResourceRequirements::from_json)
         .filter(View::is_present);
     let inherited_limits = containers::named(pod, &name)
-        .map(|container| resize::inherited_limits(pod, container.spec));
+        .map(|container| limits::inherited_limits(pod, container.spec));
     let mut instance = Instance {
         id: listed.id,
         sandbox_id: listed.sandbox_id,

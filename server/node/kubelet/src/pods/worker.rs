@@ -369,12 +369,13 @@ impl Worker {
 
     /// Writes the pod's cgroup. It grows before its containers do, and shrinks after them.
     fn apply_limits(&mut self) -> Result<()> {
-        let mut limits = Limits::of_pod(&self.pod);
+        let mut limits = self.observed.pod_limits(&self.pod);
         if self.context.resources.ledger().has_cpus(uid(&self.pod)) {
             limits.cpu_quota_us = None;
         }
         if resize::in_progress(&self.pod, &self.observed).is_some() {
-            limits = limits.widened(&Limits::of_pod(&resize::in_force(&self.pod, &self.status)));
+            let in_force = resize::in_force(&self.pod, &self.status);
+            limits = limits.widened(&self.observed.pod_limits(&in_force));
         }
         limits.tasks = Some(self.context.flags.pod_max_pids).filter(|tasks| *tasks > 0);
 

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use api_json::{Value, json};
 use api_kinds::accessors::{is_true, items, text};
 use api_kube::Client;
+use api_schema::yaml::{self, PlainScalars};
 use api_types::View;
 use api_types::core::{Pod, ServiceAccount};
 use parking_lot::Mutex;
@@ -60,9 +61,8 @@ impl Providers {
         let mut providers = Vec::new();
         for file in all {
             let content = std::fs::read(&file).with_context(|| files::shown(&file))?;
-            let config = api_schema::parse::yaml(&content)
-                .map_err(|error| anyhow!("{}: {error}", file.display()))?
-                .value;
+            let config = yaml::read_settings(&content, PlainScalars::Typed)
+                .map_err(|error| anyhow!("{}: {error}", file.display()))?;
             ensure!(
                 config["kind"] == "CredentialProviderConfig",
                 "{} is no CredentialProviderConfig",

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use api_types::core::{Pod, Volume};
-use trireme_pod_planner::spec::limits::{amounts, pod_requests};
+use trireme_pod_planner::spec::limits::{Limits, amounts, pod_requests};
 use trireme_pod_planner::spec::volumes::memory_size;
 use trireme_pod_planner::sync::resize::MemoryVolume;
 
@@ -24,7 +24,7 @@ pub async fn set_up(
         "" => files::make_directory(path, mode.unwrap_or(0o777))?,
         "Memory" => {
             let node_bytes = amounts(&context.allocatable()).get("memory").copied();
-            let size = memory_size(pod, volume, node_bytes);
+            let size = memory_size(volume, &Limits::of_pod(pod), node_bytes);
             let size = size.map_or_else(|| "100%".to_owned(), |bytes| bytes.to_string());
             let options = format!("mode={:o},size={size}", mode.unwrap_or(0o1777));
             mounts::mount_tmpfs(path, &options).await?;

@@ -35,6 +35,7 @@ use tracing::Instrument;
 use trireme_pod_planner::spec::projection::Projection;
 use trireme_pod_planner::spec::volumes::{
     claim_name, group, has_run, inline_source, mount_options, needed, nfs_export, refusal,
+    was_set_up,
 };
 use trireme_pod_planner::sync::resize::MemoryVolume;
 
@@ -128,7 +129,7 @@ impl Volumes {
 
         let volume = match Projection::of(source) {
             Some(projection) => self.project(context, handle, source, projection, is_running).await,
-            None => Box::pin(self.store(context, handle, source, persistent)).await,
+            None => Box::pin(self.store(context, handle, source, persistent, is_running)).await,
         };
         note(volume.is_ok());
         let status = if volume.is_ok() { "success" } else { "fail-unknown" };
@@ -158,6 +159,7 @@ impl Volumes {
         handle: &Arc<PodHandle>,
         volume: &VolumeSpec,
         persistent: Option<PersistentVolume>,
+        is_running: bool,
     ) -> Result<Volume> {
         let pod = &handle.pod();
         let dirs = context.dirs(pod);
@@ -246,7 +248,9 @@ impl Volumes {
             bail!("this node does not support the volume's type: use a CSI driver");
         };
 
-        if takes_fs_group && !read_only {
+        // A restarted agent leaves the modes and owners that running containers have set.
+        let is_in_use = is_running && was_set_up(pod, name);
+        if takes_fs_group && !read_only && !is_in_use {
             ownership::apply_fs_group(pod, &path).await?;
         }
         Ok(Volume { path, read_only, relabel: relabel && !read_only })

@@ -22,8 +22,8 @@ pub fn fs_group(pod: &Pod) -> Option<u32> {
     pod.spec().security_context().fs_group()?.try_into().ok()
 }
 
-/// Applies the pod's `fsGroup` to a volume that is a directory, once: a restarted agent leaves the
-/// modes that running containers have set.
+/// Applies the pod's `fsGroup` to a volume that is a directory. A pod that has run, as before a
+/// boot, does not wait for the whole tree if the root has the group.
 pub async fn apply_fs_group(pod: &Pod, path: &Path) -> Result<()> {
     let Some(group) = fs_group(pod) else { return Ok(()) };
     let lazy = pod.spec().security_context().fs_group_change_policy()

@@ -311,7 +311,7 @@ mod tests {
             ("K= \t\nJ='j'", ""),
             ("K= # comment", ""),
             ("J= # it's empty\nK='k' # comment", "k"),
-            // The kubelet refuses these. Pods that run may rely on them.
+            // The kubelet refuses these, which here would stop stored workloads.
             ("K=#k", "#k"),
             ("K='k'#suffix", "k"),
             ("K= 'k'", " 'k'"),

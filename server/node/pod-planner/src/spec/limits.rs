@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use api_kinds::pod::requests::{self, Options, Resources};
+use api_kinds::pod::requests::{self, Options, ResourceList, Resources};
 use api_types::core::{Pod, PodQOSClass};
 use api_types::quantity::Quantity;
 use api_types::{Amount, MapOf, View};
@@ -53,6 +53,21 @@ pub fn pod_requests(pod: &Pod) -> Amounts {
 /// The limits of a whole pod, added up as its requests are.
 pub fn pod_limits(pod: &Pod) -> Amounts {
     in_units(&requests::pod_limits(pod, Options::default()))
+}
+
+/// The limits that a container inherits from `spec.resources`, because it sets none of its own. A
+/// limit of 0 for CPU or memory is none.
+pub fn inherited_limits(pod: &Pod, container: &ContainerSpec) -> ResourceList {
+    let is_unlimited = |name: &str| {
+        !container.resources().limits().contains_key(name)
+            || (matches!(name, "cpu" | "memory") && has_zero_limit(container, name))
+    };
+    pod.spec().resources().limits().iter().filter(|(name, _)| is_unlimited(name)).collect()
+}
+
+fn has_zero_limit(container: &ContainerSpec, resource: &str) -> bool {
+    let limit = container.resources().limits().at(resource).quantity();
+    limit.is_some_and(|limit| limit.sign().is_eq())
 }
 
 /// The quality-of-service class that follows from a pod's spec.
@@ -134,8 +149,8 @@ impl Limits {
     /// The limits of a container. Where it has none, those of `spec.resources` apply. Without a CPU
     /// request, its CPU limit determines its shares.
     pub fn of_container(pod: &Pod, container: &ContainerSpec) -> Self {
-        let mut limits = amounts(pod.spec().resources().limits());
-        limits.extend(amounts(container.resources().limits()));
+        let mut limits = amounts(container.resources().limits());
+        limits.extend(amounts(&inherited_limits(pod, container)));
         let mut requests = amounts(container.resources().requests());
         if let Some(cpu) = limits.get("cpu") {
             requests.entry("cpu".to_owned()).or_insert(*cpu);
@@ -153,6 +168,18 @@ impl Limits {
             limits.memory_bytes = own.memory_bytes.and(limits.memory_bytes);
         }
         limits
+    }
+
+    /// These limits without those that a container sets to 0, as in a legacy sandbox.
+    #[must_use]
+    pub fn lifted_by(mut self, container: &ContainerSpec) -> Self {
+        if has_zero_limit(container, "cpu") {
+            self.cpu_quota_us = None;
+        }
+        if has_zero_limit(container, "memory") {
+            self.memory_bytes = None;
+        }
+        self
     }
 
     /// Adds a limit of 0 for each of these huge page resources that has no limit yet: the pages are

@@ -11,7 +11,7 @@ use api_types::core::{
 use api_types::quantity::Quantity;
 use api_types::{View, typed};
 
-use super::containers::{self, Container};
+use super::containers::{self, Container, Role};
 use super::limits::Limits;
 
 /// The entries of `spec.volumes` that the node sets up: those that a container mounts or has as a
@@ -35,6 +35,15 @@ fn is_device(pod: &Pod, volume: &str) -> bool {
     })
 }
 
+/// Whether a pod that has a sandbox has set a volume up before. It did so before its sandbox
+/// started, except for a volume that only ephemeral containers mount.
+pub fn was_set_up(pod: &Pod, volume: &str) -> bool {
+    containers::all(pod).any(|container| {
+        let mounts = container.spec.volume_mounts().iter().any(|mount| mount.name() == volume);
+        mounts && (container.role != Role::Ephemeral || has_id(pod, container))
+    })
+}
+
 /// The `sizeLimit` of an emptyDir in bytes. A limit of 0 is none.
 pub fn size_limit(volume: &Volume) -> Option<i64> {
     volume.empty_dir().size_limit().quantity().map(Quantity::value).filter(|bytes| *bytes > 0)
@@ -42,8 +51,8 @@ pub fn size_limit(volume: &Volume) -> Option<i64> {
 
 /// The size of an emptyDir in memory: the least of its limit, its pod's, and the node's allocatable
 /// memory.
-pub fn memory_size(pod: &Pod, volume: &Volume, node_bytes: Option<i64>) -> Option<i64> {
-    let limits = [size_limit(volume), Limits::of_pod(pod).memory_bytes, node_bytes];
+pub fn memory_size(volume: &Volume, pod_limits: &Limits, node_bytes: Option<i64>) -> Option<i64> {
+    let limits = [size_limit(volume), pod_limits.memory_bytes, node_bytes];
     // For tmpfs, a size of 0 is no limit.
     limits.into_iter().flatten().filter(|bytes| *bytes > 0).min()
 }
@@ -62,10 +71,11 @@ pub fn claim_name(pod: &Pod, volume: &Volume) -> Option<String> {
 /// Whether the status shows that a container was started. Such a pod keeps its volumes, whatever a
 /// new one would be refused for.
 pub fn has_run(pod: &Pod) -> bool {
-    let has_id = |container: Container<'_>| {
-        container.status(pod.status()).is_some_and(|entry| !entry.container_id().is_empty())
-    };
-    containers::all(pod).any(has_id)
+    containers::all(pod).any(|container| has_id(pod, container))
+}
+
+fn has_id(pod: &Pod, container: Container<'_>) -> bool {
+    container.status(pod.status()).is_some_and(|entry| !entry.container_id().is_empty())
 }
 
 /// Why a node cannot give a pod a PersistentVolume as its volume of this name.
@@ -251,5 +261,18 @@ mod tests {
                 "{mount_path}"
             );
         }
+    }
+
+    #[test]
+    fn a_volume_is_new_only_for_an_ephemeral_container_that_waits() {
+        let mounting = |name: &str| json!({"name": name, "volumeMounts": [{"name": name}]});
+        let pod = json!({
+            "spec": {"containers": [mounting("a")], "ephemeralContainers": [mounting("b"), mounting("c")]},
+            "status": {"ephemeralContainerStatuses": [{"name": "b", "containerID": "r://1"}, {"name": "c"}]},
+        });
+        assert_eq!(
+            ["a", "b", "c"].map(|name| was_set_up(Pod::of(&pod), name)),
+            [true, true, false]
+        );
     }
 }

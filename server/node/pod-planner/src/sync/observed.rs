@@ -10,7 +10,8 @@ use api_types::core::{
 
 use super::probe::Health;
 use super::resize::MemoryVolume;
-use crate::spec::containers::{self, Role};
+use crate::spec::containers::{self, ContainerSpec, Role};
+use crate::spec::limits::Limits;
 
 /// The exit code that Kubernetes reports for a container whose end nobody saw.
 const LOST_EXIT_CODE: i32 = 137;
@@ -155,15 +156,23 @@ pub struct Sandbox {
     /// Whether its pause process runs.
     pub ready: bool,
     pub ips: Vec<String>,
+    /// Whether an agent of 0.6.0 or earlier, or a kubelet, has created it. Its pod keeps the rules
+    /// that it may depend on, until its next sandbox: a container's limit of 0 lifts the pod's
+    /// limit, and the addresses are in the runtime's order.
+    pub is_legacy: bool,
 }
 
 impl Sandbox {
-    /// The first address of each family. A network plugin may assign more, and the API refuses a
-    /// status with them.
-    pub fn first_of_each_family(mut ips: Vec<String>) -> Vec<String> {
+    /// Takes the first address of each family, that of the node's address first. A network plugin
+    /// may assign more, and the API refuses a status with them.
+    pub fn set_ips(&mut self, mut ips: Vec<String>, node_ip: &str) {
+        let is_v6 = |ip: &str| ip.contains(':');
         let mut families = BTreeSet::new();
-        ips.retain(|ip| families.insert(ip.contains(':')));
-        ips
+        ips.retain(|ip| families.insert(is_v6(ip)));
+        if !self.is_legacy {
+            ips.sort_by_key(|ip| is_v6(ip) != is_v6(node_ip));
+        }
+        self.ips = ips;
     }
 }
 
@@ -241,6 +250,26 @@ impl Observed {
         self.sandbox().and_then(|sandbox| sandbox.ips.first()).map_or("", String::as_str)
     }
 
+    /// The limits of the pod's cgroup in its current sandbox.
+    pub fn pod_limits(&self, pod: &Pod) -> Limits {
+        let limits = Limits::of_pod(pod);
+        if !self.has_legacy_sandbox() {
+            return limits;
+        }
+        containers::all(pod).fold(limits, |limits, container| limits.lifted_by(container.spec))
+    }
+
+    /// The limits of a container in the pod's current sandbox.
+    pub fn container_limits(&self, pod: &Pod, container: &ContainerSpec) -> Limits {
+        let limits = Limits::of_container(pod, container);
+        if self.has_legacy_sandbox() { limits.lifted_by(container) } else { limits }
+    }
+
+    /// A sandbox that has stopped counts too, because its containers may still run.
+    fn has_legacy_sandbox(&self) -> bool {
+        self.sandboxes.first().is_some_and(|sandbox| sandbox.is_legacy)
+    }
+
     /// Records a failed action, which backs off longer than the last time.
     pub fn fail(&mut self, target: Target, reason: &'static str, message: String, at_us: i64) {
         let failure = self.failures.entry(target).or_default();
@@ -312,6 +341,52 @@ impl Observed {
                 stop_signal: entry.stop_signal(),
                 ..Instance::default()
             });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_sandbox_has_one_address_of_each_family_the_nodes_first() {
+        for (is_legacy, node_ip, expected) in [
+            (false, "192.0.2.1", ["10.0.0.1", "fd00::1"]),
+            (false, "2001:db8::1", ["fd00::1", "10.0.0.1"]),
+            (true, "192.0.2.1", ["fd00::1", "10.0.0.1"]),
+        ] {
+            let mut sandbox = Sandbox { is_legacy, ..Sandbox::default() };
+            let ips = ["fd00::1", "10.0.0.1", "fd00::2", "10.0.0.2"];
+            sandbox.set_ips(ips.map(str::to_owned).to_vec(), node_ip);
+            assert_eq!(sandbox.ips, expected, "{is_legacy} {node_ip}");
+        }
+    }
+
+    #[test]
+    fn a_limit_of_zero_lifts_the_pods_only_in_a_legacy_sandbox() {
+        let pod = json!({"spec": {
+            "resources": {"limits": {"cpu": "1", "memory": "32Mi"}},
+            "containers": [{"name": "a", "resources": {"limits": {"memory": "0"}}}, {"name": "b"}],
+        }});
+        let pod = Pod::of(&pod);
+        let limited = Some(32 << 20);
+        let sandbox = |is_legacy| Sandbox { is_legacy, ready: true, ..Sandbox::default() };
+        for (sandboxes, expected) in [
+            (vec![], limited),
+            (vec![sandbox(false)], limited),
+            (vec![sandbox(true)], None),
+            (vec![sandbox(false), sandbox(true)], limited),
+        ] {
+            let observed = Observed { sandboxes, ..Observed::default() };
+            let of =
+                |name| observed.container_limits(pod, containers::named(pod, name).unwrap().spec);
+            assert_eq!(observed.pod_limits(pod).memory_bytes, expected);
+            assert_eq!(observed.pod_limits(pod).cpu_quota_us, Some(100_000));
+            assert_eq!(of("a").memory_bytes, expected);
+            assert_eq!(of("b").memory_bytes, limited);
         }
     }
 }

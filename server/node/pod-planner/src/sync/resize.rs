@@ -1,13 +1,13 @@
 //! In-place resize: a pod's desired resources, those that the node has granted, and those in force.
 
 use api_json::{Value, json};
-use api_kinds::pod::requests::{self, Options, ResourceList, Resources};
+use api_kinds::pod::requests::{self, Options, Resources};
 use api_types::View;
 use api_types::core::{Pod, PodSpec, PodStatus, ResourceRequirements};
 
 use super::observed::{Instance, Observed, Target};
 use crate::spec::containers::{self, ContainerSpec};
-use crate::spec::limits::Limits;
+use crate::spec::limits::inherited_limits;
 use crate::spec::volumes::{memory_size, size_limit};
 
 /// A mounted emptyDir in memory.
@@ -82,12 +82,6 @@ pub fn in_force(pod: &Pod, status: &PodStatus) -> Pod {
     in_force
 }
 
-/// The limits that a container inherits from `spec.resources`, because it sets none of its own.
-pub fn inherited_limits(pod: &Pod, container: &ContainerSpec) -> ResourceList {
-    let limits = pod.spec().resources().limits().iter();
-    limits.filter(|(name, _)| !container.resources().limits().contains_key(name)).collect()
-}
-
 /// Whether an instance has another request or limit of a resource than its container was granted.
 pub(super) fn differs_in(
     resource: &str,
@@ -121,7 +115,7 @@ pub(super) fn of_volumes<'a>(
     granted.spec().volumes().iter().filter_map(move |volume| {
         let name = volume.name();
         let mounted = observed.memory_volumes.get(name)?;
-        let bytes = memory_size(granted, volume, mounted.node_bytes)?;
+        let bytes = memory_size(volume, &observed.pod_limits(granted), mounted.node_bytes)?;
         let pages = |bytes: i64| bytes.unsigned_abs().div_ceil(mounted.page_bytes.unsigned_abs());
         let is_due =
             pages(bytes) != pages(mounted.size_bytes) && observed.ending_since_us.is_none();
@@ -154,7 +148,7 @@ pub(super) fn report_totals(
     status: &mut PodStatus,
 ) {
     let requests = requests::pod_requests(granted, Options::default()).to_list();
-    let cgroup = Limits::of_pod(granted);
+    let cgroup = observed.pod_limits(granted);
     let mut limits = requests::pod_limits(granted, Options::default()).to_list();
     limits.retain(|name, _| match name {
         "cpu" => cgroup.cpu_quota_us.is_some(),

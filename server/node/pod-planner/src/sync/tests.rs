@@ -6,6 +6,7 @@ use api_types::core::{Pod, PodStatus, Probe};
 
 use super::*;
 use crate::spec::containers;
+use crate::spec::limits::inherited_limits;
 
 const SECOND_US: i64 = 1_000_000;
 
@@ -45,9 +46,10 @@ impl World {
             }
             Action::RunSandbox { attempt } => {
                 let id = format!("sandbox{attempt}");
-                self.observed
-                    .sandboxes
-                    .insert(0, Sandbox { id: id.clone(), attempt, ready: true, ips: Vec::new() });
+                self.observed.sandboxes.insert(
+                    0,
+                    Sandbox { id: id.clone(), attempt, ready: true, ..Sandbox::default() },
+                );
                 id
             }
             Action::Start { name, attempt, backoff_us } => {
@@ -60,7 +62,7 @@ impl World {
                     started_us: self.now_us,
                     image: spec.image().to_owned(),
                     resources: spec.resources().present().cloned(),
-                    inherited_limits: Some(resize::inherited_limits(Pod::of(&self.pod), spec)),
+                    inherited_limits: Some(inherited_limits(Pod::of(&self.pod), spec)),
                     health: Health { started: true, ready: true, failed: None },
                     name,
                     attempt,
@@ -84,7 +86,7 @@ impl World {
                 let instance = self.instance(&id);
                 let spec = containers::named(&pod, &instance.name).unwrap().spec;
                 instance.resources = spec.resources().present().cloned();
-                instance.inherited_limits = Some(resize::inherited_limits(&pod, spec));
+                instance.inherited_limits = Some(inherited_limits(&pod, spec));
                 format!("resize:{id}")
             }
             Action::ResizeVolume { name, bytes } => {
@@ -706,12 +708,6 @@ fn a_startup_probe_gives_whole_periods() {
         let probe = json!({"initialDelaySeconds": delay_s});
         assert_eq!(kind.counts_first_failure(Probe::of(&probe)), expected, "{kind:?} {delay_s}");
     }
-}
-
-#[test]
-fn a_pod_has_one_address_of_each_family() {
-    let ips = ["fd42::2", "10.42.0.2", "10.43.0.2", "fd43::2"].map(str::to_owned);
-    assert_eq!(Sandbox::first_of_each_family(ips.to_vec()), ips[..2]);
 }
 
 #[test]

@@ -66,7 +66,8 @@ pub(crate) struct Runtime {
 impl Runtime {
     /// The runtime of a pod. Its volumes and its sandbox are there at once.
     pub fn new(pod: Pod, script: PodScript, ip: String) -> Self {
-        let sandbox = Sandbox { id: SANDBOX.to_owned(), attempt: 0, ready: true, ips: vec![ip] };
+        let sandbox =
+            Sandbox { id: SANDBOX.to_owned(), ready: true, ips: vec![ip], ..Sandbox::default() };
         let observed = Observed { mounted: true, sandboxes: vec![sandbox], ..Observed::default() };
         Self { pod, script, observed, accepted_us: None, timers: Vec::new(), end: None }
     }

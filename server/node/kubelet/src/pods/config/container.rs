@@ -118,7 +118,7 @@ impl NewInstance<'_> {
             stdin_once: spec.stdin_once() == Some(true),
             tty: spec.tty() == Some(true),
             linux: Some(LinuxContainer {
-                resources: Some(container_resources(context, pod, spec)),
+                resources: Some(container_resources(context, pod, self.observed, spec)),
                 security: Some(security),
             }),
             stop_signal: self.stop_signal()?.into(),

@@ -14,6 +14,7 @@ use trireme_pod_planner::spec::containers::{self, ContainerSpec};
 use trireme_pod_planner::spec::dns::Resolver;
 use trireme_pod_planner::spec::limits::{CPU_PERIOD_US, Limits, oom_score_adj};
 use trireme_pod_planner::spec::sysctls;
+use trireme_pod_planner::sync::Observed;
 
 pub use container::{BACKOFF_ANNOTATION, IMAGE_ANNOTATION, Images, NewInstance};
 
@@ -26,6 +27,9 @@ use crate::cri::{
 use crate::host::cgroups::Cgroups;
 use crate::host::{files, machine};
 
+/// The label that tells a sandbox from a legacy one. Its value counts the changes of the rules that
+/// apply only to new sandboxes.
+pub const RULES_LABEL: &str = "trireme.io/sandbox-rules";
 /// Where systemd-resolved names the servers that its stub at 127.0.0.53 asks.
 const RESOLVED_SERVERS: &str = "/run/systemd/resolve/resolv.conf";
 
@@ -51,7 +55,10 @@ pub fn sandbox(context: &Context, pod: &Pod, attempt: u32) -> Result<SandboxConf
             .flat_map(|container| container.spec.ports())
             .map(port_mapping)
             .collect(),
-        labels: owned_entries(metadata.labels()).chain(labels(pod)).collect(),
+        labels: owned_entries(metadata.labels())
+            .chain(labels(pod))
+            .chain([(RULES_LABEL.to_owned(), "1".to_owned())])
+            .collect(),
         annotations: owned_entries(metadata.annotations()).collect(),
         linux: Some(LinuxSandbox {
             cgroup_parent: context.cgroups.path(&Cgroups::of_pod(pod)),
@@ -73,8 +80,13 @@ pub fn resolver(context: &Context, pod: &Pod) -> (Resolver, Vec<String>) {
     (resolver, warnings)
 }
 
-pub fn container_resources(context: &Context, pod: &Pod, container: &ContainerSpec) -> Resources {
-    let limits = Limits::of_container(pod, container);
+pub fn container_resources(
+    context: &Context,
+    pod: &Pod,
+    observed: &Observed,
+    container: &ContainerSpec,
+) -> Resources {
+    let limits = observed.container_limits(pod, container);
     let memory_bytes = machine::memory().capacity;
     let memory_limit = limits.memory_bytes;
     let mut resources = Resources {
