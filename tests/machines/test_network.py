@@ -111,6 +111,16 @@ class DualStackOverVxlan(Case):
             self.cluster.shell("lan", f"ip link set {holder} master br0")
         self.eventually(answering, holder)
 
+    def test_an_external_ip_takes_no_port_of_the_cluster(self):
+        pod = self.pod("a", "n1", "web")
+        ports = [{"name": f"p{port}", "port": port, "targetPort": PORT} for port in (83, 2380)]
+        self.service("web", ports=ports, externalIPs=[self.n1.ip, self.n2.ip, "192.0.2.1"])
+        self.reaches(pod, "192.0.2.1", 2380, "a")
+        for client in (pod, self.n1, self.lan):
+            for node in (self.n1, self.n2):
+                self.reaches(client, node.ip, 83, "a")
+                self.reaches(client, node.ip, 2380, "refused")
+
     def test_host_ports(self):
         ports = [{"containerPort": PORT, "hostPort": 81}, {"containerPort": PORT, "hostPort": 82, "hostIP": "127.0.0.1"}]
         pod = self.pod("a", "n1", ports=ports)

@@ -8,11 +8,18 @@ pub mod ip_address;
 pub mod network_policy;
 pub mod service_cidr;
 
+use std::ops::RangeInclusive;
+
 use api_types::core::TypedLocalObjectReference;
 
 use crate::findings::Findings;
 use crate::names;
 use crate::validation::Cursor;
+
+/// The ports of masters, of the nodes' tunnel and of agents. No Service gets them at a machine's
+/// address: it could cut the masters off from each other, and then could not be deleted.
+pub const CLUSTER_PORTS: [RangeInclusive<u16>; 4] =
+    [2379..=2380, 6440..=6449, 8472..=8472, 10250..=10256];
 
 /// Findings about a reference to an object by group, kind and name.
 fn typed_reference(reference: Cursor<'_, TypedLocalObjectReference>, findings: &mut Findings) {

@@ -37,10 +37,6 @@ use kernel::netlink::Netlink;
 use kernel::nft;
 pub use options::{Flags, Options};
 
-/// The tables of [`without_dns_refusals`]. A running agent would revert a change of its own tables.
-const UPGRADE_TABLES: [(Family, &str); 2] =
-    [(Family::V4, "ip trireme-upgrade"), (Family::V6, "ip6 trireme-upgrade")];
-
 /// The running network of a node. Dropping it leaves the kernel as it is.
 pub struct Network {
     cluster_dns: watch::Receiver<Vec<IpAddr>>,
@@ -95,26 +91,6 @@ impl Network {
     }
 }
 
-/// Drops the kernel's refusals of DNS queries during the restart of an agent. The rules of 0.4.0
-/// and earlier let them pass.
-pub async fn without_dns_refusals<T>(restart: impl Future<Output = T>) -> T {
-    for (family, table) in UPGRADE_TABLES {
-        let chain = trireme_rule_planner::dns_refusals_chain(family);
-        // The kernel may lack a family, and no failure is a reason to stop an upgrade.
-        let _ = nft::apply(&format!("table {table} {{\n{chain}}}\n")).await;
-    }
-
-    let outcome = restart.await;
-    delete_upgrade_tables().await;
-    outcome
-}
-
-async fn delete_upgrade_tables() {
-    for (_, table) in UPGRADE_TABLES {
-        let _ = nft::apply(&format!("delete table {table}\n")).await;
-    }
-}
-
 /// Why the restarted agent of this machine has not loaded its rules or started its DNS server. Its
 /// Node stays Ready meanwhile, because the earlier rules still serve the pods.
 ///
@@ -135,7 +111,6 @@ pub async fn clean_up(cni_dirs: &(PathBuf, PathBuf)) -> Result<()> {
     routes::remove_all(&netlink).await?;
     nft::apply(&[Family::V4, Family::V6].map(trireme_rule_planner::deletion_script).concat())
         .await?;
-    delete_upgrade_tables().await;
 
     // Inheriting the DNS sockets ends the processes that hold them.
     drop(dns::Sockets::inherit());

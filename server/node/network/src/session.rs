@@ -1,7 +1,7 @@
 //! The main loop of a node's network. A session begins when the Node has its subnets. It ends when
 //! they change or the kernel refuses something, and then a new one begins.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -107,6 +107,7 @@ impl<'a> Session<'a> {
     async fn run(mut self, dns_sockets: &dns::Sockets) -> Result<()> {
         let mut watches = Watches::new(&self.options.client, self.state.node.connects_pods);
         self.wait_until_listed(&mut watches).await;
+        self.update_master_addresses();
         let _servers = self.start_servers(dns_sockets).await?;
 
         let mut reporter = Reporter::default();
@@ -177,6 +178,7 @@ impl<'a> Session<'a> {
     async fn repair(&mut self) -> Result<()> {
         sysctl::enable_forwarding(&self.state.node.families(), &self.uplink.name)?;
         self.state.check_tables().await;
+        self.update_master_addresses();
         if let Some((routes, sandboxes)) = &mut self.pod_network {
             if self.monitor.take_changes() {
                 routes.check().await?;
@@ -186,6 +188,14 @@ impl<'a> Session<'a> {
             routes.refresh().await;
         }
         Ok(())
+    }
+
+    /// The agent learns these addresses from the masters, and saves them for its next start.
+    fn update_master_addresses(&self) {
+        let known = self.options.client.fallbacks().borrow().clone();
+        let addresses = known.iter().filter_map(|master| master.parse::<SocketAddr>().ok());
+        let addresses = addresses.map(|address| address.ip()).collect();
+        self.state.dataplane.write().set_master_addresses(addresses);
     }
 
     async fn update_routes(&mut self) -> Result<()> {

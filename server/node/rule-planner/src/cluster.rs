@@ -117,6 +117,7 @@ impl Cluster {
                 self.by_address.remove(&indexed(endpoint));
             }
             self.slices_by_service.remove(&(old.service.clone(), name.clone()));
+            outdated.topology |= old.service == Name::api_service();
             outdated.services.insert(old.service);
         }
 
@@ -125,6 +126,7 @@ impl Cluster {
                 new.endpoints.iter().filter(|endpoint| !endpoint.hostname.is_empty()).map(indexed),
             );
             self.slices_by_service.insert((new.service.clone(), name.clone()));
+            outdated.topology |= new.service == Name::api_service();
             outdated.services.insert(new.service.clone());
             self.slices.insert(name, Box::new(new));
         }

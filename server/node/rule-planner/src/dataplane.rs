@@ -1,7 +1,7 @@
 //! The dataplane of one node. It takes changes of objects, and returns nftables transactions.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use api_json::{Text, Value};
 use panic_boundary::{Part, contain};
@@ -18,6 +18,7 @@ pub struct Dataplane {
     node: LocalNode,
     cluster: Cluster,
     attachments: Vec<Attachment>,
+    master_addresses: Vec<IpAddr>,
     unreachable_masters: BTreeSet<SocketAddr>,
     /// The node's zone at the last transaction.
     zone: Text,
@@ -33,6 +34,7 @@ impl Dataplane {
             node,
             cluster: Cluster::default(),
             attachments: Vec::new(),
+            master_addresses: Vec::new(),
             unreachable_masters: BTreeSet::new(),
             zone: Text::default(),
             outdated: Outdated { topology: true, ..Outdated::default() },
@@ -83,6 +85,12 @@ impl Dataplane {
         self.outdated.policies = true;
     }
 
+    /// Sets the addresses of all masters, also of those that are down, and the virtual address.
+    pub fn set_master_addresses(&mut self, addresses: Vec<IpAddr>) {
+        self.outdated.topology |= addresses != self.master_addresses;
+        self.master_addresses = addresses;
+    }
+
     /// Sets which of [`Cluster::masters`] do not answer. They get no connections.
     pub fn set_unreachable_masters(&mut self, masters: BTreeSet<SocketAddr>) {
         self.unreachable_masters = masters;
@@ -128,7 +136,14 @@ impl Dataplane {
             outdated.services.extend(self.cluster.names(Resource::Services));
         }
 
-        let Self { node, cluster, attachments, unreachable_masters, zone, rules, .. } = self;
-        rules.update(&Inputs { node, cluster, attachments, unreachable_masters, zone }, &outdated);
+        let inputs = Inputs {
+            node: &self.node,
+            zone: &self.zone,
+            cluster: &self.cluster,
+            attachments: &self.attachments,
+            master_addresses: &self.master_addresses,
+            unreachable_masters: &self.unreachable_masters,
+        };
+        self.rules.update(&inputs, &outdated);
     }
 }

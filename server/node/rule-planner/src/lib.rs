@@ -21,6 +21,5 @@ pub use local_node::{API_RELAY_PORT, DNS_PORT, LocalNode, POD_LINK_PREFIX, VXLAN
 pub use objects::{Name, Node, Protocol, WIREGUARD_KEY};
 pub use problem::Problem;
 pub use rules::{
-    CLUSTER_SCOPE, Translation, UdpFrontend, deletion_script, dns_refusals_chain, is_translated,
-    probe_script,
+    CLUSTER_SCOPE, Translation, UdpFrontend, deletion_script, is_translated, probe_script,
 };

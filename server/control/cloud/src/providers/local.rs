@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
+use api_kinds::networking::CLUSTER_PORTS;
 use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, Family, IpNet};
 use api_kinds::pod::POD;
 use api_types::View;
@@ -20,10 +21,9 @@ use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::load_balancer_status::Delivery;
 use crate::provider::{LoadBalancer, LoadBalancerStatus, Port, Provider};
 
-/// The ports that no Service may take from the machines: ssh, masters', the tunnel, agents', and
+/// The ports that no load balancer may take from the machines, beside [`CLUSTER_PORTS`]: ssh and
 /// node ports.
-const RESERVED_PORTS: [RangeInclusive<u32>; 6] =
-    [22..=22, 2379..=2380, 6440..=6449, 8472..=8472, 10250..=10256, 30000..=32767];
+const RESERVED_PORTS: [RangeInclusive<u16>; 2] = [22..=22, 30000..=32767];
 
 /// Annotation of a Service: with `true`, it serves on the masters' virtual address too.
 const VIRTUAL_ADDRESS: &str = "trireme.io/virtual-address";
@@ -214,7 +214,8 @@ fn selects(service: &Service, pod: &Pod) -> bool {
 
 /// Who holds a port on the nodes' addresses, in words for a message.
 fn holder(port: &Port, services: &[Service]) -> Option<String> {
-    if RESERVED_PORTS.iter().any(|reserved| reserved.contains(&port.port)) {
+    let mut reserved = RESERVED_PORTS.iter().chain(&CLUSTER_PORTS);
+    if u16::try_from(port.port).is_ok_and(|port| reserved.any(|range| range.contains(&port))) {
         return Some("the machines".to_owned());
     }
     let is_same = |other: &ServicePort| is_same_port(port, other.port(), other.protocol());

@@ -2,8 +2,8 @@
 //! next agent.
 //!
 //! An agent that stops leaves each socket to a holder: a `sleep` that has it as standard input. The
-//! next agent copies it from there. systemd's descriptor store has no time limit, so after a
-//! downgrade it would keep the port from the older agent forever. Where the hand-over fails,
+//! next agent copies it from there. systemd's descriptor store has no time limit, so it would
+//! keep the port forever from a program that does not take the socket. Where the hand-over fails,
 //! `dns_refusals.nft` makes resolvers ask again.
 
 use std::collections::BTreeMap;

@@ -15,6 +15,7 @@ pub struct Node {
     /// Its `podCIDRs`.
     pub subnets: Vec<IpNet>,
     pub(crate) addresses: Vec<IpAddr>,
+    pub(crate) external_addresses: Vec<IpAddr>,
     pub(crate) zone: Text,
     /// Its annotation [`WIREGUARD_KEY`]; empty without one.
     pub wireguard_key: Text,
@@ -35,7 +36,10 @@ impl Node {
 
         let labels = node.metadata().labels();
         let status = node.status();
-        let internal = status.addresses().iter().filter(|address| address.type_() == "InternalIP");
+        let addresses = |type_: &str| {
+            let of_type = status.addresses().iter().filter(|address| address.type_() == type_);
+            of_type.filter_map(|address| address.address().parse().ok()).collect()
+        };
         let is_deleted = node.metadata().deletion_timestamp().is_present();
         let is_scaled_down = node
             .spec()
@@ -46,7 +50,8 @@ impl Node {
             labels.contains_key("node.kubernetes.io/exclude-from-external-load-balancers");
         Some(Self {
             subnets,
-            addresses: internal.filter_map(|address| address.address().parse().ok()).collect(),
+            addresses: addresses("InternalIP"),
+            external_addresses: addresses("ExternalIP"),
             zone: labels.at("topology.kubernetes.io/zone").into(),
             wireguard_key: node.metadata().annotations().at(WIREGUARD_KEY).into(),
             is_leaving: is_deleted || is_scaled_down,

@@ -1,7 +1,7 @@
 //! The inputs from which rules are generated.
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use crate::attachment::Attachment;
 use crate::cluster::Cluster;
@@ -12,5 +12,6 @@ pub(crate) struct Inputs<'a> {
     pub zone: &'a str,
     pub cluster: &'a Cluster,
     pub attachments: &'a [Attachment],
+    pub master_addresses: &'a [IpAddr],
     pub unreachable_masters: &'a BTreeSet<SocketAddr>,
 }

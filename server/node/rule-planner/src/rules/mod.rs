@@ -16,7 +16,7 @@ pub use balancer::{Translation, UdpFrontend};
 pub(crate) use inputs::Inputs;
 use panic_boundary::{Part, contain};
 use ruleset::{Entries, Ruleset};
-pub use table::{CLUSTER_SCOPE, deletion_script, dns_refusals_chain, is_translated, probe_script};
+pub use table::{CLUSTER_SCOPE, deletion_script, is_translated, probe_script};
 
 use crate::Resource;
 use crate::cluster::Outdated;

@@ -329,10 +329,7 @@ fn merged(mut ranges: Vec<(u16, u16)>) -> Vec<String> {
         touches
     });
 
-    let format_range = |(first, last): (u16, u16)| {
-        if first == last { first.to_string() } else { format!("{first}-{last}") }
-    };
-    ranges.into_iter().map(format_range).collect()
+    ranges.into_iter().map(|(first, last)| super::table::port_range(first, last)).collect()
 }
 
 /// The name of a set or chain. It is a hash of the definition's `Debug` output, so equal

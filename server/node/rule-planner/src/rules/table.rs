@@ -21,6 +21,11 @@ pub(super) fn address_type(family: Family) -> &'static str {
     if family == Family::V4 { "ipv4_addr" } else { "ipv6_addr" }
 }
 
+/// An element of an interval set. Some versions of `nft` refuse a range of one port.
+pub(super) fn port_range(first: u16, last: u16) -> String {
+    if first == last { first.to_string() } else { format!("{first}-{last}") }
+}
+
 pub(super) fn creation_script(family: Family) -> String {
     include_str!("table.nft")
         .replace("$dns_refusals", &dns_refusals_chain(family))
@@ -34,7 +39,7 @@ pub(super) fn creation_script(family: Family) -> String {
 }
 
 /// The chain that drops the kernel's refusals of DNS queries.
-pub fn dns_refusals_chain(family: Family) -> String {
+fn dns_refusals_chain(family: Family) -> String {
     let (icmp, ip_header_bytes) = if family == Family::V4 { ("icmp", 20) } else { ("icmpv6", 40) };
     // The refused packet's destination port follows the ICMP header, its IP header and its source
     // port.

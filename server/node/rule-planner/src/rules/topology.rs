@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+use api_kinds::networking::CLUSTER_PORTS;
 use api_kinds::networking::cidr::{Family, IpNet};
 
 use super::balancer::{Frontend, Group};
 use super::inputs::Inputs;
 use super::ruleset::Entries;
+use super::table::port_range;
 use crate::attachment::HostPort;
 use crate::local_node::{API_RELAY_PORT, DNS_PORT};
+use crate::objects::Name;
 
 /// This many addresses of the node's subnet are in `hairpin` from the start: all of the usual
 /// subnet. Then most pods start without a transaction, and those of another network plugin reach
@@ -39,12 +42,32 @@ pub(super) fn entries(inputs: &Inputs<'_>) -> Entries {
         }
     }
 
+    add_machines(&mut entries, inputs);
+
     let attached = inputs.attachments.iter().flat_map(|attachment| &attachment.addresses).copied();
     let prepared = node.subnets.iter().flat_map(|subnet| subnet.hosts().take(PREPARED_ADDRESSES));
     for address in attached.chain(prepared) {
         entries.member(Family::of(address), "hairpin", format_args!("{address} . {address}"));
     }
     entries
+}
+
+/// Keeps Services away from the cluster's own ports at the addresses of its machines.
+fn add_machines(entries: &mut Entries, inputs: &Inputs<'_>) {
+    for family in inputs.node.families() {
+        for ports in CLUSTER_PORTS {
+            entries.member(family, "cluster-ports", port_range(*ports.start(), *ports.end()));
+        }
+    }
+
+    let cluster = inputs.cluster;
+    let api_service = Name::api_service();
+    let nodes =
+        cluster.nodes().flat_map(|(_, node)| node.addresses.iter().chain(&node.external_addresses));
+    let serving = cluster.endpoints(&api_service).map(|endpoint| &endpoint.address);
+    for address in nodes.chain(serving).chain(inputs.master_addresses) {
+        entries.member(Family::of(*address), "machines", address);
+    }
 }
 
 fn add_ranges(entries: &mut Entries, set: &str, ranges: impl Iterator<Item = IpNet>) {

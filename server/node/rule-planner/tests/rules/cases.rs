@@ -156,6 +156,51 @@ fn a_host_port_goes_before_a_service_on_the_nodes_address() {
 }
 
 #[test]
+fn no_service_takes_a_port_of_the_cluster_at_a_machine() {
+    let own = "10.0.3.1";
+    let [internal, external, serving, virtual_address] =
+        ["10.0.3.2", "10.0.5.2", "10.0.3.11", "10.0.3.100"];
+    let machines = [own, internal, external, serving, virtual_address];
+    let other = "10.0.5.9";
+    let ports = [80, 2379, 2380, 6443, 8472, 10250];
+
+    let (mut dataplane, mut kernel) = programmed();
+    let addresses = [&machines[..], &[other]].concat();
+    let named = |port: u16, number: u16| json!({"name": format!("p{port}"), "port": number});
+    let metadata = |name: &str| json!({"namespace": "default", "name": name, "labels": {"kubernetes.io/service-name": name}});
+    let spec = json!({"clusterIPs": ["10.0.4.1"], "externalIPs": addresses, "ports": ports.map(|port| named(port, port))});
+    dataplane.apply(Resource::Services, &json!({"metadata": metadata("web"), "spec": spec}));
+    let slice = |name: &str, address: &str| json!({"metadata": metadata(name), "ports": ports.map(|port| named(port, 8080)), "endpoints": [{"addresses": [address]}]});
+    dataplane.apply(Resource::EndpointSlices, &slice("web", "10.0.2.9"));
+
+    // The node learns of each machine after the Service.
+    let addresses = json!([{"type": "InternalIP", "address": internal}, {"type": "ExternalIP", "address": external}]);
+    let node = json!({"metadata": {"name": "n2"}, "spec": {"podCIDRs": ["10.0.2.0/24"]}, "status": {"addresses": addresses}});
+    let mut check = |dataplane: &mut Dataplane, address: &str, is_machine: bool| {
+        kernel.run(&dataplane.increment());
+        for port in ports {
+            let to = format!("{address}:{port}");
+            let expected = if is_machine && port != 80 { &to } else { "10.0.2.9:8080" };
+            for source in [[10, 0, 1, 5], [10, 0, 3, 1]] {
+                let packet = Packet { source: source.into(), ..from_pod(&to) };
+                assert_eq!(destinations(fates(&mut kernel, packet)), [expected], "{to}");
+            }
+        }
+    };
+    check(&mut dataplane, own, true);
+    check(&mut dataplane, internal, false);
+    dataplane.apply(Resource::Nodes, &node);
+    check(&mut dataplane, internal, true);
+    check(&mut dataplane, external, true);
+    dataplane.apply(Resource::EndpointSlices, &slice("kubernetes", serving));
+    check(&mut dataplane, serving, true);
+    dataplane.set_master_addresses(vec![virtual_address.parse().unwrap()]);
+    check(&mut dataplane, virtual_address, true);
+    check(&mut dataplane, other, false);
+    check(&mut dataplane, "10.0.4.1", false);
+}
+
+#[test]
 fn a_headless_slice_counts_for_dns_with_its_own_ports_and_not_for_the_proxy() {
     let (mut dataplane, mut kernel) = programmed();
     serve(&mut dataplane, "web", json!({"clusterIPs": ["10.0.4.1"]}), &["10.0.2.3"]);
