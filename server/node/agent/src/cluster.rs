@@ -8,8 +8,7 @@ use trireme_cluster_flags::KubeconfigArgs;
 
 /// The connection flags of `trireme agent` and `trireme network`.
 #[derive(Debug, clap::Args)]
-// The main spelling is also the key in a configuration file, which earlier releases must be able to
-// read.
+// The main spelling is also the key in stored configuration files.
 #[command(mut_arg("servers", |arg| arg.long("api").visible_alias(None).visible_alias("server")))]
 #[command(mut_arg("kubeconfig", |arg| arg.help("Kubeconfig file, used only for the API server's address. [default: $KUBECONFIG]")))]
 pub struct ClusterFlags {

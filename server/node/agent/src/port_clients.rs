@@ -17,8 +17,6 @@ use trireme_pki::protocol::{REVOCATION_CHECK_PATH, RevocationCheck};
 const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// The pause before a question is repeated that no master has answered.
 const RETRY: Duration = Duration::from_millis(500);
-/// The pause between requests to masters of an earlier build, which do not wait for a change.
-const EARLIER_BUILD_RETRY: Duration = Duration::from_secs(30);
 
 /// Identifies the client of a connection after the TLS handshake. If no master answers, its
 /// certificate counts as revoked.
@@ -69,15 +67,5 @@ fn revocation_changes(
 /// changes or some time has passed.
 async fn ask(masters: &Client, certificate: &Certificate, known: Option<bool>) -> Result<bool> {
     let check = api_json::to_value(&RevocationCheck { certificate: certificate.clone(), known })?;
-    match masters.create(REVOCATION_CHECK_PATH, &check).await {
-        Ok(answer) => Ok(api_json::from_value(answer)?),
-        // A master of an earlier build has no such path, and no revocations.
-        Err(error) if matches!(error.code(), 403 | 404) => {
-            if known.is_some() {
-                tokio::time::sleep(EARLIER_BUILD_RETRY).await;
-            }
-            Ok(known.unwrap_or(false))
-        }
-        Err(error) => Err(error.into()),
-    }
+    Ok(api_json::from_value(masters.create(REVOCATION_CHECK_PATH, &check).await?)?)
 }

@@ -42,7 +42,6 @@ pub async fn run(context: Arc<Context>) {
         if let Ok(Ok(masters)) = answer.map(api_json::from_value::<Vec<String>>) {
             let have_changed = tunnels.len() != masters.len()
                 || masters.iter().any(|master| !tunnels.contains_key(master));
-            // Masters of earlier releases do not serve the virtual address.
             if have_changed
                 && let Ok(address) = context.client.get("/trireme/virtual-address").await
             {
