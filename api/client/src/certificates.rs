@@ -35,9 +35,7 @@ impl PemFiles {
 
     fn reread(&self, pem: &str) -> std::io::Result<String> {
         let Some(path) = self.0.get(pem) else { return Ok(pem.to_owned()) };
-        let bytes = std::fs::read(path)?;
-        let text = api_text::decode(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes));
-        Ok(text.into_owned())
+        crate::config::read_text(path)
     }
 }
 

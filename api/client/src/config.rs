@@ -161,8 +161,12 @@ fn variable(name: &str) -> Option<String> {
 }
 
 fn read(path: &Path) -> Result<String, Error> {
-    std::fs::read_to_string(path)
-        .map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
+    read_text(path).map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
+}
+
+/// Reads a token or PEM blocks.
+pub(crate) fn read_text(path: &Path) -> std::io::Result<String> {
+    Ok(api_text::decode_lossy(&std::fs::read(path)?).into_owned())
 }
 
 /// The first YAML document, with all scalars as strings, `true` or null.
@@ -208,6 +212,13 @@ fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_file_may_be_utf16() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, b"\xff\xfea\0b\0\r\0\n\0").unwrap();
+        assert_eq!(read_text(file.path()).unwrap(), "ab\r\n");
+    }
 
     #[test]
     fn utf16_with_wrapped_base64_is_read() {

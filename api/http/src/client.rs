@@ -136,7 +136,7 @@ impl HttpClient {
 fn read_authorities(path: &Path) -> io::Result<Authorities> {
     let file = std::fs::read(path)?;
     // The comments of a bundle may have any encoding.
-    let text = api_text::decode(&file).unwrap_or_else(|_| String::from_utf8_lossy(&file));
+    let text = api_text::decode_lossy(&file);
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     certificates.map(Authorities::new).map_err(io::Error::other)
 }

@@ -147,7 +147,7 @@ impl User {
     /// The current bearer token. A token file is read at each call.
     pub fn read_token(&self) -> Result<Option<String>, Error> {
         let Some(path) = &self.token_file else { return Ok(self.token.clone()) };
-        let token = decode(&read_file(path)?).trim().to_owned();
+        let token = api_text::decode_lossy(&read_file(path)?).trim().to_owned();
         Ok(if token.is_empty() { None } else { Some(token) })
     }
 
@@ -187,8 +187,7 @@ impl Content {
     /// The bytes, if the field is set. A file is read at each call.
     pub fn read(&self) -> Result<Option<Vec<u8>>, Error> {
         if let Some(data) = &self.base64 {
-            return STANDARD
-                .decode(data.trim().replace(['\r', '\n'], ""))
+            return api_text::decode_base64(data.trim())
                 .map(Some)
                 .map_err(|reason| Error::Base64 { field: self.field, reason });
         }
@@ -210,7 +209,7 @@ impl Content {
     /// The text of a required field.
     pub fn pem(&self) -> Result<String, Error> {
         let bytes = self.read()?.ok_or(Error::MissingField(self.field))?;
-        Ok(decode(&bytes))
+        Ok(api_text::decode_lossy(&bytes).into_owned())
     }
 }
 
@@ -224,11 +223,6 @@ fn embed(entry: &Value, contents: &[&Content]) -> Result<Value, Error> {
         }
     }
     Ok(Value::Object(fields))
-}
-
-/// Tokens and PEM blocks are ASCII, so a comment in another encoding does no harm.
-fn decode(file: &[u8]) -> String {
-    api_text::decode(file).unwrap_or_else(|_| String::from_utf8_lossy(file)).into_owned()
 }
 
 pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, Error> {

@@ -203,11 +203,7 @@ impl File {
 }
 
 fn parse(text: impl AsRef<[u8]>) -> Result<BTreeMap<String, Vec<String>>> {
-    let read = yaml::read(text.as_ref(), PlainScalars::Text)?;
-    if let Some(duplicate) = read.duplicates.first() {
-        bail!("{duplicate}");
-    }
-    let keys = match read.value {
+    let keys = match yaml::read_settings(text.as_ref(), PlainScalars::Text)? {
         Value::Object(keys) => keys,
         Value::Null => return Ok(BTreeMap::new()),
         _ => bail!("it must be a mapping of settings to values"),
@@ -625,9 +621,11 @@ mod tests {
     }
 
     #[test]
-    fn errors_explain_keys_of_k3s_and_invisible_characters() {
+    fn errors_explain_what_is_hard_to_see_in_a_file() {
         for (text, expected) in [
             ("tls-san: [a]", "it is a key of k3s: use `trireme install --san`"),
+            ("name: m1\n---\nloud: true", "line 3: a second document"),
+            ("name: m1\nname: m2", "line 2: key \"name\" is already set at line 1"),
             ("name:\u{a0}m1", "line 1 has a no-break space"),
             ("member:\n\t- a", "line 2 is indented with a tab"),
         ] {

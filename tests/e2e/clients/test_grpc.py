@@ -406,6 +406,9 @@ class Objects(Case):
         found = {(each.api_version, each.resource): (each.kind, each.namespaced) for each in robot.discover()}
         self.assertEqual([found["v1", "nodes"], found["apps/v1", "deployments"]], [("Node", False), ("Deployment", True)])
         self.fails("PERMISSION_DENIED", robot.create_object, self.secrets(), named("a"))
+        for encoding in ("utf-8-sig", "utf-16"):
+            (directory / "token").write_text(f"{token}\r\n", encoding)
+            self.assertEqual(len(list(robot.discover())), len(found))
         (directory / "token").write_text("rotated")
         self.fails("UNAUTHENTICATED", robot.discover)
         self.assertRaises(ConfigError, Config.from_kubeconfig, directory / "token")

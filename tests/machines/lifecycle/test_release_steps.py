@@ -100,6 +100,23 @@ class ReleaseSteps(DatabaseCase):
         self.assertEqual([self.on(name, "pgrep nginx") for name in ("m1", "n1")], containers)
         self.on("m1", f"curl --fail --max-time 5 {self.web}; kubectl exec other -- true")
 
+    def test_a_file_that_only_the_old_build_takes_stops_no_master(self) -> None:
+        self.power_on("m1")
+        self.provide_release()
+        self.on("m1", f"""echo secret,jane,1,a,b >/etc/tokens.csv
+            {OLD} install --no-node --server-setting=token-auth-file=/etc/tokens.csv
+            cp /etc/trireme/server.yaml /tmp; printf -- '---\\nanonymous-auth: false\\n' >>/etc/trireme/server.yaml""")
+        before = self.on("m1", STATE)
+        self.fails("m1", f"{NEW} install", "nothing was changed", "server.yaml", "a second document")
+        self.assertEqual(self.on("m1", STATE), before)
+        self.fails("m1", f"trireme upgrade {NEW}", "a second document", "It runs its previous binary again")
+        self.on("m1", f"cmp /proc/$({PROCESSES})/exe {OLD}; kubectl get namespaces")
+
+        self.on("m1", "iconv -t UTF-16 /tmp/server.yaml >/etc/trireme/server.yaml")
+        self.fails("m1", f"{NEW} install", "nothing was changed", "/etc/tokens.csv: line 1 has more than 4 columns")
+        self.on("m1", f"{NEW} install --unset token-auth-file")
+        self.on("m1", f"cmp /proc/$({PROCESSES})/exe {NEW}; kubectl get namespaces")
+
     def test_a_downgrade_by_two_releases_is_refused(self) -> None:
         self.power_on("m1")
         self.on("m1", "trireme install --no-node")

@@ -26,6 +26,12 @@ class ConfigError(ValueError):
     """A configuration cannot be used."""
 
 
+def read_token(path: Path) -> str:
+    """A file's token, in UTF-8 or UTF-16."""
+    data = path.read_bytes()
+    return data.decode(json.detect_encoding(data)).strip()
+
+
 def read_document(path: Path) -> Any:
     """A file's first document, in UTF-8 or UTF-16."""
     data = path.read_bytes()

@@ -21,7 +21,7 @@ from google.protobuf import descriptor_pb2, descriptor_pool, symbol_database
 from .cancellation import Cancellation
 from .certificates import Certificates
 from .channel import Channel
-from .config import Config, ConfigError
+from .config import Config, ConfigError, read_token
 from .errors import Cancelled, NotSent, OutcomeUnknown, TimedOut, UntrustedServer
 
 if TYPE_CHECKING:
@@ -249,7 +249,7 @@ class Connection:
         decode = symbol_database.Default().GetSymbol(descriptor.output_type.full_name).FromString
         metadata = [("idempotency-key", key)] if key else []
         if token := self._config.token:
-            metadata.append(("authorization", f"Bearer {token.read_text().strip() if isinstance(token, Path) else token}"))
+            metadata.append(("authorization", f"Bearer {read_token(token) if isinstance(token, Path) else token}"))
         try:
             begun = time.monotonic()
             route = channel.route(timeout)

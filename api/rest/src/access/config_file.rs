@@ -2,15 +2,14 @@
 
 use api_json::Value;
 use api_kinds::accessors::{remove, text};
-use api_schema::parse::ParseError;
-use api_schema::yaml::with_line;
+use api_schema::yaml::{PlainScalars, YamlError, read_settings, with_line};
 use serde::de::DeserializeOwned;
 
 /// Why the configuration of authentication, authorization, audit or admission is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error(transparent)]
-    Syntax(#[from] ParseError),
+    Syntax(#[from] YamlError),
     /// A mistake in a file. The message starts with the line or the field, where that is known.
     #[error("{0}")]
     Invalid(String),
@@ -44,7 +43,7 @@ pub(crate) fn read<T>(
     bytes: &[u8],
     build: impl FnOnce(Value) -> Result<T, String>,
 ) -> Result<T, ConfigError> {
-    let file = api_schema::parse::yaml(bytes)?.value;
+    let file = read_settings(bytes, PlainScalars::Typed)?;
     build(file).map_err(|fault| ConfigError::Invalid(with_line(bytes, &fault)))
 }
 
@@ -114,6 +113,8 @@ mod tests {
                 "  resources:\n  - {}\n  - group: apps/v1",
                 "line 8: rules[0].resources[1].group: Invalid value",
             ),
+            ("rules: []", "yaml: line 6: key \"rules\" is already set at line 4"),
+            ("---\nrules: []", "yaml: line 7: a second document"),
             ("- level:", "line 6: rules[1].level: Required value"),
         ] {
             let error = format!("{POLICY}{rest}").parse::<AuditPolicy>().unwrap_err().to_string();

@@ -6,8 +6,6 @@ use std::time::Duration;
 
 use api_json::Value;
 use axum::body::Body;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, Uri, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
@@ -100,8 +98,7 @@ impl Endpoint {
             endpoint.trust = Trust::Unverified;
         } else if let Some(bundle) = config["caBundle"].as_str().filter(|bundle| !bundle.is_empty())
         {
-            let pem = STANDARD
-                .decode(bundle.replace(['\r', '\n'], ""))
+            let pem = api_text::decode_base64(bundle)
                 .map_err(|error| DialError::Configuration(format!("caBundle: {error}")))?;
             endpoint.trust = Trust::Bundle(pem.into());
         }

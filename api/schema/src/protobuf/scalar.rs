@@ -66,8 +66,7 @@ pub(super) fn write(out: &mut Vec<u8>, number: u32, ty: &Type, value: &Value) {
     match (ty, value) {
         (Type::String, Value::String(text)) => put_bytes(out, number, text.as_bytes()),
         (Type::Bytes, Value::String(text)) => {
-            let compact: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
-            if let Ok(bytes) = STANDARD.decode(compact) {
+            if let Ok(bytes) = api_text::decode_base64(text) {
                 put_bytes(out, number, &bytes);
             }
         }

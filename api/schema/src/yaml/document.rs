@@ -1,9 +1,9 @@
-//! The first document of a YAML text as a tree with unresolved aliases.
+//! A document of a YAML text as a tree with unresolved aliases.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Tag};
+use granit_parser::{ErrorKind, Event, Parser, ScalarStyle, ScanError, Span, Tag};
 
 use crate::parsed::{CONTAINERS_MAX, TOO_MANY_CONTAINERS};
 
@@ -15,7 +15,7 @@ const NODES_MAX: usize = 500_000;
 #[derive(Default)]
 pub(super) struct Document<'text> {
     pub(super) nodes: Vec<Node<'text>>,
-    /// `None` for a text without a document.
+    /// `None` if the text has no further document.
     pub(super) root: Option<usize>,
 }
 
@@ -72,23 +72,30 @@ struct Open {
     children: Vec<usize>,
 }
 
-impl<'text> Document<'text> {
-    /// Reads up to the end of the first document.
-    pub(super) fn read(text: &'text str) -> Result<Self, String> {
-        let options = granit_parser::options! {
-            // As libyaml, which Go's reader is a port of.
-            bom_inside_document_as_content: true,
-            block_scalar_eof_without_line_feed: true,
-            emit_comments: false,
-            // For the name in the message.
-            emit_unresolved_aliases: true,
-        };
+/// What the parser reports, and where.
+type Located<'text> = Result<(Event<'text>, Span), ScanError>;
 
+/// The parser's events for all documents of a text.
+pub(super) fn events(text: &str) -> impl Iterator<Item = Located<'_>> {
+    let options = granit_parser::options! {
+        // As libyaml, which Go's reader is a port of.
+        bom_inside_document_as_content: true,
+        block_scalar_eof_without_line_feed: true,
+        emit_comments: false,
+        // For the name in the message.
+        emit_unresolved_aliases: true,
+    };
+    Parser::new_from_str_with_options(text, options)
+}
+
+impl<'text> Document<'text> {
+    /// Reads up to the end of the next document.
+    pub(super) fn next(events: &mut impl Iterator<Item = Located<'text>>) -> Result<Self, String> {
         let mut document = Self::default();
         let mut open = Vec::<Open>::new();
         let mut anchors = HashMap::new();
         let mut containers = 0;
-        for next in Parser::new_from_str_with_options(text, options) {
+        for next in events {
             let (event, span) = next.map_err(|error| explain(&error))?;
             let line = span.start.line();
             let anchor = event.anchor_id();

@@ -7,8 +7,9 @@ use std::borrow::Cow;
 pub enum EncodingError {
     #[error(transparent)]
     NotText(#[from] api_text::Error),
+    /// Go's message, which has no line.
     #[error("control characters are not allowed")]
-    ControlCharacter,
+    ControlCharacter { line: usize },
 }
 
 /// Decodes a body into text, without its byte order mark.
@@ -17,7 +18,10 @@ pub enum EncodingError {
 /// When the body is not text.
 pub fn decode(body: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
     let text = api_text::decode(body)?;
-    if text.chars().all(is_allowed) { Ok(text) } else { Err(EncodingError::ControlCharacter) }
+    match text.find(|character| !is_allowed(character)) {
+        Some(at) => Err(EncodingError::ControlCharacter { line: text[..at].split('\n').count() }),
+        None => Ok(text),
+    }
 }
 
 /// What YAML calls printable.

@@ -1,7 +1,7 @@
 //! The line of a field, for messages about files that people write.
 
-use super::document::{Content, Document};
-use super::encoding;
+use super::document::{self, Content, Document};
+use super::file::text_of;
 
 /// Prepends a line number to a message that begins with the path of a field (`rules[1].level: …`).
 /// If the file lacks the field, the nearest parent's line is used. If it lacks all parents too, the
@@ -14,8 +14,13 @@ pub fn with_line(file: &[u8], message: &str) -> String {
 /// The line of the field at `path`, or else of its nearest parent in the file. A message may follow
 /// the path: the search ends at the first word that names no child.
 pub fn line_of(file: &[u8], path: &str) -> Option<usize> {
-    let text = encoding::decode(file).ok()?;
-    let document = Document::read(&text).ok()?;
+    let text = text_of(file).ok()?;
+    let mut events = document::events(&text);
+    let mut document = Document::next(&mut events).ok()?;
+    // Empty documents may come before the settings.
+    while matches!(document.nodes[document.root?].content, Content::Scalar(_)) {
+        document = Document::next(&mut events).ok()?;
+    }
 
     let mut parent = document.root?;
     let mut line = None;
@@ -49,6 +54,7 @@ mod tests {
         assert_eq!(with_line(file, "rules[1].level: unknown"), "line 6: rules[1].level: unknown");
         assert_eq!(line_of(file, "rules[1]: level: unknown"), Some(6));
         assert_eq!(line_of(file, "rules[0].verbs: Required value"), Some(3));
+        assert_eq!(line_of(b"---\n---\nkind: Policy\n", "kind"), Some(3));
         assert_eq!(with_line(file, "expected a kind"), "expected a kind");
     }
 }

@@ -1,5 +1,5 @@
-//! YAML 1.1 as Kubernetes reads it (`sigs.k8s.io/yaml`): the first document of a body as the JSON
-//! that it stands for.
+//! YAML 1.1 as Kubernetes reads it (`sigs.k8s.io/yaml`): a document as the JSON that it stands
+//! for.
 //!
 //! The parser knows only the grammar of YAML. This module decides the rest, because manifests rely
 //! on it: what a plain word means (`0644` is 420, `on` is true), how other scalars become keys, and
@@ -7,6 +7,7 @@
 
 mod document;
 mod encoding;
+mod file;
 mod lines;
 mod scalar;
 
@@ -16,6 +17,7 @@ use api_json::{Map, Value};
 
 use self::document::{Content, Document, Scalar};
 pub use self::encoding::{EncodingError, decode};
+pub use self::file::{FileDocument, read_documents, read_settings};
 pub use self::lines::{line_of, with_line};
 use self::scalar::Resolved;
 pub(crate) use self::scalar::whole;
@@ -43,22 +45,27 @@ pub enum YamlError {
     Node { line: usize, reason: String },
     #[error("yaml: document contains excessive aliasing")]
     ExcessiveAliasing,
+    /// Only in files: see [`read_documents`].
+    #[error("yaml: line {line}: key {key:?} is already set at line {first_line}")]
+    RepeatedKey { line: usize, key: String, first_line: usize },
+    /// Only in files of settings: see [`read_settings`].
+    #[error(
+        "yaml: line {line}: a second document begins, but settings must be in one: remove the line \
+         `---` or `...` before it"
+    )]
+    SecondDocument { line: usize },
 }
 
-/// Reads the first document, and ignores what follows it.
+/// Reads the first document and ignores what follows it, as Go does with a request. Files that
+/// people write for Trireme need [`read_documents`] or [`read_settings`].
 ///
 /// # Errors
 /// With what is wrong, and in which line.
 pub fn read(body: &[u8], plain_scalars: PlainScalars) -> Result<Parsed, YamlError> {
     let text = decode(body).map_err(YamlError::Encoding)?;
-    let document = Document::read(&text).map_err(YamlError::Syntax)?;
+    let document = Document::next(&mut document::events(&text)).map_err(YamlError::Syntax)?;
 
-    let mut decoder = Decoder {
-        document: &document,
-        plain_scalars,
-        duplicates: Vec::new(),
-        budget: Budget::default(),
-    };
+    let mut decoder = Decoder::new(&document, plain_scalars);
     let value = match document.root {
         Some(root) => decoder.value(root)?,
         None => Value::Null,
@@ -102,6 +109,10 @@ struct Decoder<'d, 'text> {
 }
 
 impl<'d, 'text> Decoder<'d, 'text> {
+    fn new(document: &'d Document<'text>, plain_scalars: PlainScalars) -> Self {
+        Self { document, plain_scalars, duplicates: Vec::new(), budget: Budget::default() }
+    }
+
     fn value(&mut self, at: usize) -> Result<Value, YamlError> {
         self.spend(at)?;
         let document = self.document;

@@ -3,8 +3,6 @@
 use std::borrow::Cow;
 
 use api_json::{Number, Value};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 
 use super::document::{Scalar, ScalarTag};
 
@@ -45,7 +43,7 @@ pub(super) fn resolve<'a>(scalar: &'a Scalar<'_>) -> Result<Resolved<'a>, String
             return Err(format!("cannot decode !!{} `{text}` as a !!timestamp", found.tag()));
         }
         ("binary", _) => {
-            let bytes = STANDARD.decode(text.replace(['\n', '\r'], ""));
+            let bytes = api_text::decode_base64(text);
             let bytes = bytes.map_err(|_| "!!binary value contains invalid base64 data")?;
             Resolved::Text(Cow::Owned(String::from_utf8_lossy(&bytes).into_owned()))
         }

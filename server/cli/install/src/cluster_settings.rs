@@ -83,7 +83,7 @@ pub async fn receive_again(
     changes.extend(accept(steps, bundle, &own)?);
 
     // This master may be the only one that has these, so a copy of its file stays.
-    let text = fs::read_to_string(SERVER_SETTINGS)?;
+    let text = read_file(Path::new(SERVER_SETTINGS))?;
     let mut replaced = settings_file::parse(&text).context(SERVER_SETTINGS)?;
     replaced.retain(|key, values| {
         !FIXED.contains(&key.as_str()) && changes.get(key).is_some_and(|new| new != values)
@@ -182,7 +182,7 @@ async fn runs_with_its_files(installation: &Installation) -> bool {
         let started_s =
             now_us() / 1_000_000 - master::report(&address).await?.uptime_s.cast_signed();
         let running = fetch(&address).await?;
-        let mut in_file = settings_file::parse(&fs::read_to_string(SERVER_SETTINGS)?)?;
+        let mut in_file = settings_file::read(SERVER_SETTINGS)?;
         in_file.retain(|key, _| ClusterSetting::find(key).is_some());
 
         // The master reports its files' current content, not the content that it read at its start.

@@ -9,7 +9,7 @@ use api_kube::{Client, Options};
 use api_types::View;
 use api_types::coordination::Lease;
 use api_types::core::Node;
-use trireme_pki::{CertifiedKey, Subject};
+use trireme_pki::{CertifiedKey, Subject, read_file};
 use trireme_process::say;
 
 use crate::args::{Args, JoinToken};
@@ -103,7 +103,7 @@ fn settings_text(args: &Args, installation: &Installation) -> String {
         _ => None,
     };
     if installation.is_complete
-        && let Ok(text) = fs::read_to_string(NODE_SETTINGS)
+        && let Ok(text) = read_file(Path::new(NODE_SETTINGS))
     {
         // A node that was removed comes back with a new token.
         return match token {

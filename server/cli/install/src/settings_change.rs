@@ -91,7 +91,7 @@ impl SettingsChange {
             }
 
             let value = |key: &String| (key.clone(), new.get(key).cloned().unwrap_or_default());
-            let present = fs::read_to_string(file).context(file)?;
+            let present = read_file(Path::new(file))?;
             let text =
                 settings_file::edit(&present, &keys.iter().map(value).collect()).context(file)?;
             let before = settings_file::parse(&present)?;

@@ -7,11 +7,12 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use api_json::Value;
 use api_schema::yaml::{self, PlainScalars};
+use trireme_pki::read_file;
 use trireme_process::config_errors::ConfigErrors;
 
-use crate::layout::Settings;
-use crate::settings;
-use crate::steps::{ProgramFailed, Steps, output, own_program};
+use crate::layout::{NODE_SETTINGS, SERVER_SETTINGS, Settings};
+use crate::steps::{ProgramFailed, Steps, output, own_program, read_own_program};
+use crate::{settings, units};
 
 /// Replaces a file's content, and keeps its owner and mode.
 pub fn replace(steps: &Steps, file: &str, text: &str) -> Result<()> {
@@ -22,10 +23,23 @@ pub fn replace(steps: &Steps, file: &str, text: &str) -> Result<()> {
     Ok(())
 }
 
+/// The keys of a file that have a value.
+pub fn read(file: &str) -> Result<Settings> {
+    parse(&read_file(Path::new(file))?).context(file.to_owned())
+}
+
 /// The keys that have a value.
 pub fn parse(text: &str) -> Result<Settings> {
-    let read = yaml::read(text.as_bytes(), PlainScalars::Text)?;
-    let mapping = read.value.as_object().context("it must be a mapping of settings to values")?;
+    of_document(&yaml::read_settings(text.as_bytes(), PlainScalars::Text)?)
+}
+
+/// The settings that the master of a backup ran with. Up to 0.6.0, it read only the first document.
+pub fn parse_saved(file: &[u8]) -> Result<Settings> {
+    of_document(&yaml::read(file, PlainScalars::Text)?.value)
+}
+
+fn of_document(document: &Value) -> Result<Settings> {
+    let mapping = document.as_object().context("it must be a mapping of settings to values")?;
 
     let mut settings = Settings::new();
     for (key, value) in mapping.iter() {
@@ -75,7 +89,7 @@ fn without(text: &str, key: &str) -> String {
         let is_comment = line.trim_start().starts_with('#') || line.trim().is_empty();
         if !is_comment && !line.starts_with([' ', '-', ']']) {
             let line_key = line.split(':').next().unwrap_or_default();
-            is_within = line_key.trim_matches([' ', '"', '\'', '\u{feff}']) == key;
+            is_within = line_key.trim_matches([' ', '"', '\'']) == key;
         }
         if is_comment || !is_within {
             kept.extend([line, "\n"]);
@@ -113,7 +127,36 @@ pub fn check_settings(command: &str, settings: &Settings, errors: &mut ConfigErr
 /// Checks a master's settings against each other and their files.
 pub fn check_master_start(settings: &Settings) -> Result<()> {
     let file = temporary_file("server", settings)?;
-    let checked = output(&[&own_program(), "config", "check", &file.path().to_string_lossy()]);
+    run_check(&["check", &file.path().to_string_lossy()])
+}
+
+/// Checks that this build accepts the files of the units that run another build. Otherwise an
+/// upgrade would stop a unit that then cannot start.
+pub fn check_for_upgrade(includes_master: bool) -> Result<()> {
+    let check = |unit: &str, arguments: &[&str]| {
+        let Err(error) = run_check(arguments) else { return Ok(()) };
+        let Ok(running) = std::fs::read(format!("/proc/{}/exe", units::main_pid(unit))) else {
+            return Ok(());
+        };
+        if running == read_own_program()? {
+            return Ok(());
+        }
+        Err(error.context(format!("{unit} would not start with this build")))
+    };
+
+    if includes_master && Path::new(SERVER_SETTINGS).exists() {
+        check(units::MASTER, &["check", SERVER_SETTINGS])?;
+    }
+    if Path::new(NODE_SETTINGS).exists() {
+        check(units::NODE, &["show", "agent", "--config", NODE_SETTINGS])?;
+    }
+    Ok(())
+}
+
+/// Runs `trireme config` of this build. The error is its message.
+fn run_check(arguments: &[&str]) -> Result<()> {
+    let program = own_program();
+    let checked = output(&[&[program.as_str(), "config"][..], arguments].concat());
     checked.map(drop).map_err(|error| match error.downcast::<ProgramFailed>() {
         Ok(failed) => anyhow::anyhow!("{}", failed.stderr.trim_start_matches("trireme: ")),
         Err(other) => other,
@@ -152,8 +195,15 @@ mod tests {
             ("---\r\n'a' : [\r\n 1\r\n]\r\nb: 2\r\n", &[], Some("---\nb: 2\n")),
             ("b: 2", &["", "c: d"], Some("b: 2\na: [\"\",\"c: d\"]\n")),
             ("{a: 1, b: 2}", &["3"], None),
+            ("b: 2\n---\na: 1\n", &["3"], None),
         ] {
             assert_eq!(change(text, values).as_deref(), expected, "{text}");
         }
+    }
+
+    #[test]
+    fn a_backup_gives_the_settings_that_were_in_force() {
+        let saved = parse_saved(b"a: 1\n---\na: 2\nb: 3\n").unwrap();
+        assert_eq!(saved, Settings::from([("a".to_owned(), vec!["1".to_owned()])]));
     }
 }

@@ -378,11 +378,17 @@ pub(crate) fn lock_directory(path: &Path) -> Option<fs::File> {
     Some(directory)
 }
 
-/// Reads a passphrase: the first line of a file.
+/// Reads a passphrase: the first line of a file, without the spaces around it.
 pub fn passphrase(path: &Path) -> Result<Vec<u8>> {
-    let text = fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
-    match text.lines().next().map(str::trim) {
-        Some(line) if !line.is_empty() => Ok(line.as_bytes().to_vec()),
+    Ok(passphrase_line(path)?.trim().as_bytes().to_vec())
+}
+
+/// The line of a file that has the passphrase.
+pub fn passphrase_line(path: &Path) -> Result<String> {
+    let read = || anyhow::Ok(api_text::decode(&fs::read(path)?)?.into_owned());
+    let text = read().with_context(|| format!("reading {}", path.display()))?;
+    match text.lines().next() {
+        Some(line) if !line.trim().is_empty() => Ok(line.to_owned()),
         _ => bail!("{} contains no passphrase", path.display()),
     }
 }

@@ -18,7 +18,7 @@ pub struct ConfigFile {
 /// A suffix for an error about a YAML file, which points at a character that only looks like a
 /// space. Empty if there is none.
 pub fn whitespace_hint(file: &[u8]) -> String {
-    let text = api_text::decode(file).unwrap_or_else(|_| String::from_utf8_lossy(file));
+    let text = api_text::decode_lossy(file);
     for (number, line) in (1..).zip(text.lines()) {
         let content = line.split('#').next().unwrap_or_default();
         if content.contains(['\u{a0}', '\u{2007}', '\u{202f}']) {

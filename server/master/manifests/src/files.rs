@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Error, Result, anyhow, ensure};
 use api_json::Value;
-use api_schema::yaml::{self, PlainScalars};
+use api_schema::yaml::{self, FileDocument, PlainScalars, YamlError};
 use trireme_process::config_file::whitespace_hint;
 
 /// The size and modification time of each file, by its path within the directory. `None` stands for
@@ -65,19 +65,16 @@ pub fn read(path: &Path) -> Result<Vec<Value>> {
 
 /// The objects of a file: of all its documents, and the items of lists.
 fn objects(file: &[u8]) -> Result<Vec<Value>> {
-    let text = yaml::decode(file)?;
     // An editor that has truncated the file and not written it yet must not delete its objects.
-    ensure!(!text.trim().is_empty(), "the file is empty, so nothing is deleted");
+    let is_empty = yaml::decode(file).is_ok_and(|text| text.trim().is_empty());
+    ensure!(!is_empty, "the file is empty, so nothing is deleted");
 
+    let documents = yaml::read_documents(file, PlainScalars::Typed).map_err(explain)?;
     let mut objects = Vec::new();
-    for (line, document) in documents(&text) {
-        let place = || format!("the document at line {line}");
-        let parsed = yaml::read(document.as_bytes(), PlainScalars::Typed);
-        let value = parsed.with_context(place)?.value;
+    for FileDocument { line, value } in documents {
         let is_list = value["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
         let items = match value["items"].as_array() {
             Some(items) if is_list => items.to_vec(),
-            _ if value.is_null() => Vec::new(),
             _ => vec![value],
         };
 
@@ -85,29 +82,23 @@ fn objects(file: &[u8]) -> Result<Vec<Value>> {
             let required = [&object["apiVersion"], &object["kind"], &object["metadata"]["name"]];
             let is_named =
                 required.iter().all(|field| field.as_str().is_some_and(|text| !text.is_empty()));
-            ensure!(is_named, "{} lacks apiVersion, kind or metadata.name", place());
+            ensure!(
+                is_named,
+                "the document at line {line} lacks apiVersion, kind or metadata.name"
+            );
             objects.push(object);
         }
     }
     Ok(objects)
 }
 
-/// Splits at lines of `---`, as kubectl does. Each document comes with the number of its first
-/// line.
-fn documents(text: &str) -> Vec<(usize, String)> {
-    let mut documents = vec![(1, String::new())];
-    for (index, line) in text.split_inclusive('\n').enumerate() {
-        let is_separator = line
-            .strip_prefix("---")
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with(char::is_whitespace));
-        if is_separator {
-            documents.push((index + 1, String::new()));
+fn explain(error: YamlError) -> Error {
+    match &error {
+        YamlError::RepeatedKey { key, .. } if key == "apiVersion" || key == "kind" => {
+            anyhow!("{error}; two objects need a line `---` between them")
         }
-        if let Some((_, document)) = documents.last_mut() {
-            document.push_str(line);
-        }
+        _ => error.into(),
     }
-    documents
 }
 
 #[cfg(test)]
@@ -130,14 +121,21 @@ mod tests {
         for (text, expected) in [
             (format!("---\n{a}\n--- # next\n{b}\n---\n"), "a b"),
             (format!("\u{feff}{a}\r\n---\r\n{b}"), "a b"),
+            (format!("{a}\r---\r{b}\r"), "a b"),
+            (format!("{a}\n...\n{b}\n"), "a b"),
+            (format!("{a}\n---\n\u{feff}{b}\n"), "a b"),
             (format!("kind: List\nitems: [{a}, {b}]"), "a b"),
             ("# none for now".to_owned(), ""),
         ] {
             assert_eq!(names(&text).unwrap(), expected, "{text}");
         }
         for (text, expected) in [
-            (format!("{a}\n---\nkind: Secret"), "the document at line 2 lacks"),
-            (format!("{a}\n---\n[a"), "the document at line 2: yaml"),
+            (format!("{a}\n---\nkind: Secret"), "the document at line 3 lacks"),
+            (format!("{a}\n---\n[a"), "yaml: line 3: "),
+            (
+                "kind: Secret\nmetadata: {name: a}\n".repeat(2),
+                "yaml: line 3: key \"kind\" is already set at line 1; two objects need a line `---`",
+            ),
             (" \n".to_owned(), "the file is empty"),
         ] {
             let error = format!("{:#}", names(&text).unwrap_err());

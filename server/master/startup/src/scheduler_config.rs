@@ -20,8 +20,8 @@ pub(super) fn read(
     let Some(path) = path else { return Ok(SchedulerOptions::new(None, gates)?) };
     let parse = || {
         let file = std::fs::read(path)?;
-        let document = yaml::read(&file, PlainScalars::Typed)?;
-        SchedulerOptions::new(Some(&document.value), gates)
+        let document = yaml::read_settings(&file, PlainScalars::Typed)?;
+        SchedulerOptions::new(Some(&document), gates)
             .map_err(|fault| Error::msg(yaml::with_line(&file, &fault.to_string())))
     };
     parse().with_context(|| format!("--scheduler-config {}", path.display()))

@@ -139,12 +139,21 @@ fn registry_of(key: &str) -> &str {
     registry_at(if key.contains("://") { Endpoint::parse(key).host } else { key })
 }
 
+/// Whether a file has nothing but comments.
+pub fn is_empty(text: &[u8]) -> bool {
+    yaml::read_settings(text, PlainScalars::Text).is_ok_and(|value| value.is_null())
+}
+
 impl Registries {
     /// Reads and checks a file.
     pub fn parse(text: &[u8]) -> Result<Self> {
-        let value = yaml::read(text, PlainScalars::Text)?.value;
-        let this: Self =
-            if value.is_null() { Self::default() } else { api_json::from_value(value)? };
+        let value = yaml::read_settings(text, PlainScalars::Text)?;
+        // A failed download or template leaves such a file.
+        ensure!(
+            !value.is_null(),
+            "the file is empty; to remove all mirrors and credentials, write `mirrors: {{}}`"
+        );
+        let this: Self = api_json::from_value(value)?;
 
         for name in this.names() {
             let is_host =
@@ -463,11 +472,16 @@ configs:
         for text in [
             "mirrors: {../x: }",
             "mirror: {}",
+            "",
+            "# mirrors: {}",
+            "mirrors: {a: }\nmirrors: {b: }",
+            "mirrors: {a: }\n---\nconfigs: {a: }",
             "configs: {a: {tls: {insecure_skip_verify: maybe}}}",
             "mirrors: {a: {rewrite: {'(': y}}}",
             "mirrors: {a: {endpoint: b}}",
         ] {
             assert!(Registries::parse(text.as_bytes()).is_err(), "{text}");
         }
+        assert_eq!(Registries::parse(b"mirrors: {}").unwrap().names().count(), 0);
     }
 }

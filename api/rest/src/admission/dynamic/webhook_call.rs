@@ -4,8 +4,6 @@ use std::time::Instant;
 
 use api_json::Value;
 use api_types::{View, meta};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use serde::Serialize;
 
 use super::admission_review::{
@@ -240,8 +238,7 @@ fn decode_patch(response: &AdmissionResponse) -> Result<Value, String> {
     if response.patch.is_empty() || !response.allowed {
         return Ok(Value::Null);
     }
-    let patch = STANDARD
-        .decode(response.patch.replace(['\r', '\n'], ""))
+    let patch = api_text::decode_base64(&response.patch)
         .ok()
         .and_then(|json| api_json::from_slice::<Value>(&json).ok());
     patch

@@ -3,8 +3,6 @@
 //! The installed binary carries out an upgrade, and cannot know what a later one needs. So the new
 //! binary's `install` refuses too, and the installed one then rolls back.
 
-use std::fs;
-
 use anyhow::{Result, bail, ensure};
 use api_json::Value;
 use futures::future::join_all;
@@ -78,8 +76,7 @@ fn causes(reports: &[&MasterReport], own_setting: Option<String>) -> Vec<String>
 }
 
 fn own_level_setting() -> Option<String> {
-    let text = fs::read_to_string(SERVER_SETTINGS).ok()?;
-    settings_file::parse(&text).ok()?.remove("level")?.pop()
+    settings_file::read(SERVER_SETTINGS).ok()?.remove("level")?.pop()
 }
 
 /// The highest level of a program. The error is what it printed instead.

@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use api_json::Value;
+use api_schema::yaml::{PlainScalars, YamlError, read_settings};
 
 use super::kms::KmsPlugin;
 
@@ -136,16 +137,26 @@ impl EncryptionConfig {
     /// Checks the content of a file. An error never quotes a key.
     pub fn parse(text: &[u8]) -> Result<Self, ContentError> {
         // The parser's message may quote a key, so only its line number is shown.
-        let without_quotes = |message: String| {
-            let line = message
-                .split_once("yaml: line ")
-                .and_then(|(_, rest)| rest.split_once(':')?.0.parse::<u32>().ok());
-            let place = line.map(|line| format!(" at line {line}")).unwrap_or_default();
+        let without_quotes = |error: YamlError| {
+            let place = match error {
+                YamlError::RepeatedKey { line, first_line, .. } => {
+                    format!(" at line {line}: it repeats the field of line {first_line}")
+                }
+                YamlError::SecondDocument { line } => {
+                    format!(" at line {line}: a second document begins")
+                }
+                other => {
+                    let line = other
+                        .to_string()
+                        .split_once("yaml: line ")
+                        .and_then(|(_, rest)| rest.split_once(':')?.0.parse::<u32>().ok());
+                    line.map(|line| format!(" at line {line}")).unwrap_or_default()
+                }
+            };
             let hint = trireme_process::config_file::whitespace_hint(text);
             ContentError::Syntax(format!("{place}{hint}"))
         };
-        let file =
-            api_schema::parse::yaml(text).map_err(|error| without_quotes(error.to_string()))?.value;
+        let file = read_settings(text, PlainScalars::Typed).map_err(without_quotes)?;
         if file["kind"] != "EncryptionConfiguration" {
             return Err(ContentError::WrongKind);
         }
@@ -302,5 +313,13 @@ mod tests {
         .err()
         .map(|error| error.to_string());
         assert_eq!(error.as_deref(), Some("invalid YAML at line 3"));
+
+        for (text, expected) in [
+            ("resources: []\nresources: []", "line 2: it repeats the field of line 1"),
+            ("resources: []\n---\nresources: []", "line 3: a second document begins"),
+        ] {
+            let error = EncryptionConfig::parse(text.as_bytes()).err().unwrap().to_string();
+            assert_eq!(error, format!("invalid YAML at {expected}"));
+        }
     }
 }

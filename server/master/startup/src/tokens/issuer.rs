@@ -73,9 +73,9 @@ impl Args {
     pub fn external_keys(&self) -> Result<PublicKeys> {
         let mut keys = PublicKeys::default();
         for file in &self.key_files {
-            let added = std::fs::read(file).map_err(Into::into).and_then(|pem| {
-                keys.add(api_text::decode(&pem).as_deref().map_or(&pem, str::as_bytes))
-            });
+            let added = std::fs::read(file)
+                .map_err(Into::into)
+                .and_then(|pem| keys.add(api_text::decode_lossy(&pem).as_bytes()));
             added.with_context(|| format!("--service-account-key-file {}", file.display()))?;
         }
         Ok(keys)

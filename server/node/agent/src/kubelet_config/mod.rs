@@ -62,14 +62,9 @@ pub(crate) fn warn(path: &Path) {
 
 fn translate(path: &Path, text: &[u8], command: &Command) -> KubeletConfig {
     let mut reader = Reader { path, text, command, config: KubeletConfig::default() };
-    match yaml::read(text, PlainScalars::Typed) {
+    match yaml::read_settings(text, PlainScalars::Typed) {
         Err(why) => reader.config.errors.push(format!("{}: {why}", path.display())),
-        Ok(read) => {
-            let duplicates =
-                read.duplicates.iter().map(|duplicate| format!("{}: {duplicate}", path.display()));
-            reader.config.errors.extend(duplicates);
-            reader.document(&read.value);
-        }
+        Ok(document) => reader.document(&document),
     }
     reader.config
 }

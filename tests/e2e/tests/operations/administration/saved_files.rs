@@ -12,11 +12,15 @@ fn passphrases_and_client_cas_work_in_every_encoding() -> Result<()> {
     let shell = Shell::start(0)?;
     shell.run(
         r"printf 'ab\n' >plain; printf '\xef\xbb\xbfab\r\n' >marked; printf '\xff\xfea\x00b\x00' >wide
-        for file in plain marked; do trireme snapshot save $file.backup --dir . --passphrase-file $file; done",
+        for file in plain marked wide; do trireme snapshot save $file.backup --dir . --passphrase-file $file; done",
     )?;
-    for (saved, given) in
-        [("plain", "marked"), ("plain", "wide"), ("marked", "plain"), ("marked", "marked")]
-    {
+    for (saved, given) in [
+        ("plain", "marked"),
+        ("plain", "wide"),
+        ("marked", "plain"),
+        ("marked", "marked"),
+        ("wide", "plain"),
+    ] {
         shell
             .run(&format!("trireme snapshot restore {saved}.backup --passphrase-file {given} --dir {saved}-{given}"))?;
     }
