@@ -92,8 +92,7 @@ _INTENDED = {
     "a Service is validated before anything is allocated": [
         r"^create \| Service .*other field path .*(nodePort \(Duplicate\)|failed to allocate IP).* -> 422",
     ],
-    "accepted by an earlier release": [r"^field selector \| (ReplicaSet .* status.replicas|PodCertificateRequest .* metadata.namespace)"],
-    "fields of an earlier release": [
+    "fields that stored pods may have": [
         r"^openapi .*core.v1.(NodeAllocatable(MappedResources|OverheadResources|ResourceClaimStatus)|PodVolumeHealth) \| extra ",
         r"^openapi .*core.v1.PodStatus \| other content \| nodeAllocatableResourceClaimStatuses=absent; volumeHealth=absent ->",
     ],

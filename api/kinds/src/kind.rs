@@ -2,7 +2,7 @@
 
 use api_json::{Value, json};
 use api_types::View;
-use api_types::meta::{ObjectMeta, PartialObjectMetadata};
+use api_types::meta::PartialObjectMetadata;
 
 use crate::equality::same_in;
 use crate::features::{FeatureGates, Gate};
@@ -124,8 +124,6 @@ pub struct Strategy {
     /// After `default`: fills in defaults that a stored object may lack and that are immutable.
     /// With `old`, they keep their stored form. Idempotent.
     pub default_gated: fn(new: &mut Value, old: Option<&Value>, gates: &FeatureGates),
-    /// While this gate is off, `prepare_…` does not change `metadata.generation`.
-    pub gate_of_generation: Option<Gate>,
     /// Before `prepare_…`, of any subresource: drops the fields whose gates are off, unless the old
     /// object uses them.
     pub drop_disabled: fn(new: &mut Value, old: Option<&Value>, gates: &FeatureGates),
@@ -191,7 +189,6 @@ impl Strategy {
         default: |_| {},
         gates_of_defaults: &[],
         default_gated: |_, _, _| {},
-        gate_of_generation: None,
         drop_disabled: |_, _, _| {},
         validate_gated: |_, _, _| Causes::new(),
         prepare_create: |_| {},
@@ -240,23 +237,6 @@ impl Strategy {
         (self.default_gated)(object, None, gates);
         if let Some(sent) = sent {
             (self.drop_disabled)(object, Some(&sent), gates);
-        }
-    }
-
-    /// Runs `prepare`, and undoes its change of the generation if `gate_of_generation` is off.
-    pub fn prepare_enabled(
-        &self,
-        object: &mut Value,
-        gates: &FeatureGates,
-        prepare: impl FnOnce(&mut Value),
-    ) {
-        let keeps_generation = self.gate_of_generation.is_some_and(|gate| !gates.enabled(gate));
-        let before = keeps_generation.then(|| PartialObjectMetadata::of(object).metadata().clone());
-        prepare(object);
-        if let Some(before) = before {
-            PartialObjectMetadata::of_mut(object)
-                .metadata_mut()
-                .copy_from(&before, ObjectMeta::GENERATION);
         }
     }
 }

@@ -114,6 +114,12 @@ pub fn validate_update(new: &Value, old: &Value) -> Causes {
     })
 }
 
+/// Whether one of an object's owners is its controller.
+pub(crate) fn has_controller(object: &Value) -> bool {
+    let owners = PartialObjectMetadata::of(object).metadata().owner_references();
+    owners.iter().any(|owner| owner.controller() == Some(true))
+}
+
 /// For kinds whose name follows from their spec. As in Kubernetes, the rule is applied to a
 /// `generateName` too.
 pub(crate) fn require_name(object: &Value, wanted: &str, message: &str, findings: &mut Findings) {

@@ -274,20 +274,6 @@ pub fn legacy_cidr(text: &str) -> Vec<String> {
     canonical_network(text).err().map(str::to_owned).into_iter().collect()
 }
 
-/// As [`legacy_cidr`], but host bits may be set: `10.9.8.7/24`.
-pub fn host_cidr(text: &str) -> Vec<String> {
-    if has_host_bits(text) { Vec::new() } else { legacy_cidr(text) }
-}
-
-/// What [`legacy_cidr`] finds and [`host_cidr`] does not.
-pub fn masked_cidr(text: &str) -> Vec<String> {
-    if has_host_bits(text) { legacy_cidr(text) } else { Vec::new() }
-}
-
-fn has_host_bits(text: &str) -> bool {
-    canonical_network(text) == Err(HOST_BITS)
-}
-
 /// The canonical form of a network, or the message about its fault.
 fn canonical_network(text: &str) -> Result<String, &'static str> {
     let Some((address, bits)) = text.split_once('/') else { return Err(NOT_A_CIDR) };
@@ -445,9 +431,7 @@ mod tests {
         check(cidr, "2001:DB8::/32", false);
         check(legacy_cidr, "2001:DB8::/32", true);
         check(legacy_cidr, "10.0.0.1/8", false);
-        check(host_cidr, "10.0.0.1/8", true);
-        check(host_cidr, "010.0.0.1/8", false);
-        check(masked_cidr, "10.0.0.1/8", false);
-        check(masked_cidr, "10.0.0.0/8", true);
+        check(legacy_cidr, "010.0.0.1/8", false);
+        check(legacy_cidr, "10.0.0.0/8", true);
     }
 }

@@ -258,7 +258,10 @@ fn the_templates_of_a_workload_must_be_consistent() {
     assert_eq!(found(json!([gang])), NONE);
     assert_one(&found(json!([basic])), "cannot have \"all\" disruption mode");
     assert_one(&found(json!([gang, never])), "values must be identical");
-    assert_eq!(refusals(kind(GANGS, "PodGroup"), &basic), NONE);
+    assert_one(&refusals(kind(GANGS, "PodGroup"), &basic), "cannot have \"all\" disruption mode");
+    let mut of_workload = basic;
+    of_workload["workloadRef"] = json!({"workloadName": "w", "templateName": "a"});
+    assert_eq!(refusals(kind(GANGS, "PodGroup"), &of_workload), NONE);
 }
 
 #[test]
@@ -282,7 +285,7 @@ fn trust_bundles_and_pod_certificates_have_generations() {
         assert_eq!(object["metadata"]["generation"].as_i64(), Some(1), "{name}");
     }
 
-    // A bundle of the previous release has no generation.
+    // A stored bundle may have no generation.
     for (bundle, expected) in [("a", None), ("b", Some(1))] {
         let mut new = stored.clone();
         new["spec"]["trustBundle"] = bundle.into();
@@ -292,10 +295,10 @@ fn trust_bundles_and_pod_certificates_have_generations() {
 }
 
 #[test]
-fn a_volume_has_only_the_health_statuses_of_the_previous_release() {
+fn a_volume_has_only_the_health_statuses_of_kubernetes() {
     let strategy = &kind("v1", "PersistentVolumeClaim").strategy;
     let gates = FeatureGates::default().with(Gate::CSIVolumeHealth, true);
-    for (status, count) in [("Degraded", 0), ("Healthy", 1), ("Unknown", 1)] {
+    for (status, count) in [("Degraded", 0), ("Healthy", 0), ("Unknown", 0), ("Fine", 1)] {
         let conditions = json!([{"status": status, "reason": "Seen"}]);
         let mut claim = json!({"spec": {"accessModes": ["ReadWriteOnce"]},
             "status": {"healthStatus": {"healthConditions": conditions}}});

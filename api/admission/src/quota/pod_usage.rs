@@ -69,7 +69,7 @@ impl Unspecified {
     pub(super) fn of(pod: &Pod, is_update: bool) -> Self {
         let spec = pod.spec();
         let mut found = Vec::new();
-        // Earlier releases admitted a pod with any amount of its own, and it must stay updatable.
+        // A stored pod may have only some amounts of its own, and it must stay updatable.
         let own = spec.resources();
         if is_update && !(own.requests().is_empty() && own.limits().is_empty()) {
             return Self(found);

@@ -17,6 +17,7 @@ use crate::features::fields::{Fields, GatedFields, drop_gated, drop_unused, fiel
 use crate::findings::Findings;
 use crate::kind::{SCALE, age, column, keep_all_but_status, keep_status, status, wide};
 use crate::pod_template::{self, wide_cells};
+use crate::scheduling::delegation;
 use crate::validation::{Cursor, findings_at};
 use crate::{Causes, Cell, Gate, Kind, Strategy};
 
@@ -55,12 +56,16 @@ pub static DEPLOYMENT: Kind = Kind {
                 .copy_from(Deployment::of(old).metadata(), ObjectMeta::LABELS);
         },
         validate,
+        validate_create: delegation::validate_create,
         validate_update: |new, old| {
-            findings_at(new, Deployment::SPEC, |spec, findings| {
+            let of_spec = findings_at(new, Deployment::SPEC, |spec, findings| {
                 spec.immutable(Spec::SELECTOR, Deployment::of(old).spec(), findings)
-            })
+            });
+            [of_spec, delegation::validate_update(new, old)].concat()
         },
-        validate_status,
+        validate_status: |new, old| {
+            [validate_status(new, old), delegation::validate_update(new, old)].concat()
+        },
         warnings: pod_template::warnings_with_name,
         ..pod_template::WORKLOAD
     },

@@ -8,6 +8,7 @@ use super::validate_counts;
 use crate::features::fields::{GatedFields, drop_gated, fields};
 use crate::kind::{Column, SCALE, age, column, integer, set_generation, status, wide};
 use crate::pod_template::{self, wide_cells};
+use crate::scheduling::delegation;
 use crate::validation::findings_at;
 use crate::{Causes, Cell, Gate, Kind, Strategy};
 
@@ -41,20 +42,21 @@ pub static REPLICA_SET: Kind = Kind {
             ReplicaSet::of_mut(object).set_status(typed!(Status { replicas: 0 }));
         },
         validate,
+        validate_create: delegation::validate_create,
         validate_update: |new, old| {
-            findings_at(new, ReplicaSet::SPEC, |spec, findings| {
+            let of_spec = findings_at(new, ReplicaSet::SPEC, |spec, findings| {
                 spec.immutable(Spec::SELECTOR, ReplicaSet::of(old).spec(), findings)
-            })
+            });
+            [of_spec, delegation::validate_update(new, old)].concat()
         },
-        validate_status,
+        validate_status: |new, old| {
+            [validate_status(new, old), delegation::validate_update(new, old)].concat()
+        },
         warnings: pod_template::warnings_with_name,
         ..pod_template::WORKLOAD
     },
     columns: COLUMNS,
     cells,
-    selectable: &[("status.replicas", |set| {
-        ReplicaSet::of(set).status().replicas().unwrap_or(0).to_string()
-    })],
     ..Kind::BASE
 };
 

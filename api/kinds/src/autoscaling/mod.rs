@@ -14,7 +14,7 @@ use api_types::{Amount, Assign, Field, View, typed};
 
 use crate::defaults::{Defaults, canonicalize};
 use crate::kind::{age, column, set_generation, status};
-use crate::{Cell, Gate, Kind, Strategy};
+use crate::{Cell, Kind, Strategy};
 
 pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
     group: "autoscaling",
@@ -28,7 +28,6 @@ pub static HORIZONTAL_POD_AUTOSCALER: Kind = Kind {
     subresources: &[status("HorizontalPodAutoscaler")],
     strategy: Strategy {
         default: set_defaults,
-        gate_of_generation: Some(Gate::HPAGeneration),
         prepare_create: |object| {
             set_generation(object, 1);
             Autoscaler::of_mut(object)

@@ -12,6 +12,7 @@ use crate::findings::Findings;
 use crate::kind::{age, boolean, column, integer, status, wide};
 use crate::path::Path;
 use crate::pod_template::{self, container_cells};
+use crate::scheduling::delegation;
 use crate::time::{self, Zone};
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
@@ -128,7 +129,11 @@ fn validate(object: &Value) -> Causes {
             CronJobSpec::FAILED_JOBS_HISTORY_LIMIT,
         ];
         spec.non_negatives(&counts, findings);
-        validate_job(spec.field(CronJobSpec::JOB_TEMPLATE).field(JobTemplateSpec::SPEC), findings);
+        let template = spec.field(CronJobSpec::JOB_TEMPLATE);
+        let job = template.field(JobTemplateSpec::SPEC);
+        validate_job(job, findings);
+        delegation::validate_scheduling(template.metadata(), job, findings);
+        delegation::validate_pair(template.field(JobTemplateSpec::METADATA), findings);
 
         // An update cannot change the name, so this fails only on a create.
         let name = CronJob::of(object).metadata().name();

@@ -16,6 +16,7 @@ use crate::findings::{Findings, IMMUTABLE};
 use crate::kind::{age, column, status, wide};
 use crate::path::Path;
 use crate::pod_template::{self, wide_cells};
+use crate::scheduling::delegation;
 use crate::selector::{self, Selector};
 use crate::validation::{Cursor, domain_prefixed_path, findings_at};
 use crate::warnings::Warnings;
@@ -37,8 +38,10 @@ pub static JOB: Kind = Kind {
             }
         },
         prepare_create,
-        validate,
-        validate_update,
+        validate: |job| [validate(job), delegation::validate_job(job)].concat(),
+        validate_update: |new, old| {
+            [validate_update(new, old), delegation::validate_job_update(new, old)].concat()
+        },
         validate_gated: |new, old, gates| {
             let mut causes = pod_template::validate_gated(new, old, gates);
             if let Some(old) = old {
@@ -46,8 +49,10 @@ pub static JOB: Kind = Kind {
             }
             causes
         },
-        validate_create,
-        validate_status: job_status::validate,
+        validate_create: |job| [validate_create(job), delegation::validate_create(job)].concat(),
+        validate_status: |new, old| {
+            [job_status::validate(new, old), delegation::validate_job_update(new, old)].concat()
+        },
         warnings: |new, old| {
             let mut warnings = Warnings::default();
             if old.is_none() {

@@ -13,7 +13,7 @@ pub const WITHIN: &str = "trireme.io/failover-within";
 /// The condition of such a pod. It is true when the node has promised to stop the pod in time.
 pub const CONDITION: &str = "trireme.io/SelfFencing";
 /// The annotation of a node's Lease that repeats its `renewTime`. It differs when the last renewal
-/// came from an agent that keeps no such promise, such as an agent of an older release.
+/// came from an agent that keeps no such promise, such as a stock kubelet.
 pub const RENEWED: &str = "trireme.io/self-fencing";
 /// The annotation of a node's Lease with a lower bound, in microseconds, on the time since its last
 /// renewal. The leader writes it, and every renewal removes it.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::releases::{FORMERLY_OFF, REMOVED, UNLOCKED};
+use super::retired::{FORMERLY_OFF, RETIRED};
 use super::table::{DEPENDENCIES, Gate, Maturity, SPECS};
 use super::{pairs, parse_bool};
 
@@ -26,22 +26,18 @@ const EFFECTIVE: &[Gate] = &[
     Gate::EvictionRequestAPI,
     Gate::GRPCContainerProbeTLS,
     Gate::H2CContainerProbe,
-    Gate::HPAGeneration,
     Gate::HPAScaleToZero,
     Gate::ImageVolumeWithDigest,
-    Gate::InPlacePodLevelResourcesVerticalScaling,
     Gate::MatchLabelKeysInPodTopologySpread,
     Gate::MaxUnavailableStatefulSet,
     Gate::MutablePVNodeAffinity,
     Gate::MutablePodResourcesForSuspendedJobs,
     Gate::MutableSchedulingDirectivesForSuspendedJobs,
-    Gate::PodLevelResources,
     Gate::PodLevelResourcesFixInitContainerLimits,
     Gate::ResourceHealthStatus,
     Gate::ResourceHealthStatusMessage,
     Gate::RestartAllContainersOnContainerExits,
     Gate::StatefulSetRecreateStrategy,
-    Gate::StrictIPCIDRValidation,
     Gate::TaintTolerationComparisonOperators,
     Gate::UserNamespacesHostNetworkSupport,
     Gate::VolumeBindMountOptions,
@@ -50,7 +46,6 @@ const EFFECTIVE: &[Gate] = &[
     // Kinds.
     Gate::ClusterTrustBundle,
     Gate::GenericWorkload,
-    Gate::PodCertificateRequest,
     Gate::StorageVersionMigrator,
     // Requests, admission and encodings.
     Gate::APIResponseCompression,
@@ -59,17 +54,13 @@ const EFFECTIVE: &[Gate] = &[
     Gate::MutatingAdmissionPolicy,
     Gate::PodTopologyLabelsAdmission,
     Gate::TokenRequestServiceAccountUIDValidation,
-    Gate::WatchList,
     // Fields of nodes and devices.
     Gate::DRAConsumableCapacity,
     Gate::DRADerivedAttributes,
-    Gate::DRADeviceBindingConditions,
     Gate::DRADeviceCompatibilityGroups,
-    Gate::DRADeviceTaints,
     Gate::DRAFractionalCapacityRange,
     Gate::DRAListTypeAttributes,
     Gate::DRAOptionalNodeOperations,
-    Gate::DRAPartitionableDevices,
     Gate::DRAPartitionableDevicesType,
     Gate::InPlacePodVerticalScalingSchedulerPreemption,
     Gate::KubeletInUserNamespace,
@@ -124,7 +115,7 @@ impl FeatureGates {
     /// have no effect here.
     ///
     /// # Errors
-    /// For an unknown or locked gate, a value that is no boolean, or a dependency that is off.
+    /// For an unknown or locked gate that is not retired, a value that is no boolean, or a dependency that is off.
     pub fn set(&mut self, list: &str) -> Result<Vec<&'static str>, GateError> {
         let mut wanted = parse(list)?;
         let mut gates = *self;
@@ -139,14 +130,15 @@ impl FeatureGates {
 
         let mut without_effect = Vec::new();
         for (name, &enabled) in &wanted {
-            if let Some(removed) = REMOVED.iter().find(|removed| *removed == name) {
-                without_effect.push(*removed);
+            let spec = SPECS.iter().find(|spec| spec.name == *name);
+            if let Some(retired) = RETIRED.iter().find(|retired| *retired == name) {
+                if spec.is_none_or(|spec| enabled != spec.default) {
+                    without_effect.push(*retired);
+                }
                 continue;
             }
-            let spec = SPECS.iter().find(|spec| spec.name == *name);
             let spec = spec.ok_or_else(|| GateError::Unknown((*name).to_owned()))?;
-            let is_locked = spec.maturity == Maturity::Locked && !UNLOCKED.contains(&spec.gate);
-            if is_locked && enabled != spec.default {
+            if spec.maturity == Maturity::Locked && enabled != spec.default {
                 return Err(GateError::Locked { name: spec.name, locked_to: spec.default });
             }
             if enabled != self.enabled(spec.gate) && !EFFECTIVE.contains(&spec.gate) {
@@ -207,7 +199,7 @@ mod tests {
         check("", Gate::GenericWorkload, Ok(true));
         check("", Gate::CBORServingAndStorage, Ok(false));
         check(" kube:CBORServingAndStorage = T ,", Gate::CBORServingAndStorage, Ok(true));
-        check("WatchList=false,WatchList=1", Gate::WatchList, Ok(true));
+        check("EnvFiles=1,EnvFiles=false", Gate::EnvFiles, Ok(false));
         check("AllAlpha=true,AllBeta=true", Gate::EventedPLEG, Ok(true));
         check("EventedPLEG=false,AllAlpha=true,AllBeta=true", Gate::EventedPLEG, Ok(false));
         check("GenericWorkload=false", Gate::TopologyAwareWorkloadScheduling, Ok(false));
@@ -225,10 +217,29 @@ mod tests {
             "ClusterTrustBundleProjection is enabled, but depends on features that are disabled: [ClusterTrustBundle]",
         );
 
-        // Kubernetes has locked or removed these, or added a gate that depends on them.
-        check("WatchList=false", Gate::WatchList, Ok(false));
-        check("NodeSwap=true,PodGroupPreemptionPolicy=true", Gate::WatchList, Ok(true));
+        // Kubernetes has added a gate that depends on these.
         check("DRAConsumableCapacity=false", Gate::DRAFractionalCapacityRange, Ok(false));
+        check("AllAlpha=true,MemoryQoS=false", Gate::NodeMemoryReservationPolicy, Ok(false));
+        check(
+            "AllBeta=true,GenericWorkload=false,DRAWorkloadResourceClaims=false",
+            Gate::WorkloadWithJob,
+            Ok(false),
+        );
+    }
+
+    #[test]
+    fn a_retired_gate_is_ignored_with_a_warning() {
+        for name in RETIRED {
+            let spec = SPECS.iter().find(|spec| spec.name == *name);
+            assert!(spec.is_none_or(|spec| spec.maturity == Maturity::Locked), "{name}");
+            for enabled in [false, true] {
+                let mut gates = FeatureGates::default();
+                let warned = gates.set(&format!("{name}={enabled}")).unwrap();
+                assert_eq!(gates, FeatureGates::default(), "{name}");
+                let is_in_force = spec.is_some_and(|spec| spec.default == enabled);
+                assert_eq!(warned, Vec::from_iter((!is_in_force).then_some(*name)));
+            }
+        }
     }
 
     #[test]

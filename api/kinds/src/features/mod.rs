@@ -2,7 +2,7 @@
 
 pub(crate) mod fields;
 mod gates;
-mod releases;
+mod retired;
 mod runtime_config;
 mod table;
 #[cfg(test)]

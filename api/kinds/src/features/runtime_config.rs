@@ -177,7 +177,6 @@ fn group_version(key: &str) -> Result<(&str, &str), RuntimeConfigError> {
 fn gate_of(kind: &Kind) -> Option<Gate> {
     match kind.builtin_name() {
         "ClusterTrustBundle" => Some(Gate::ClusterTrustBundle),
-        "PodCertificateRequest" => Some(Gate::PodCertificateRequest),
         "PodGroup" | "Workload" => Some(Gate::GenericWorkload),
         "StorageVersionMigration" => Some(Gate::StorageVersionMigrator),
         _ => None,

@@ -15,7 +15,7 @@ use crate::findings::Findings;
 use crate::kind::{age, bump_generation, column, set_generation};
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
-use crate::{Causes, FeatureGates, Gate, Kind, Strategy, names, selector};
+use crate::{Causes, Kind, Strategy, names, selector};
 
 pub static NETWORK_POLICY: Kind = Kind {
     group: "networking.k8s.io",
@@ -29,7 +29,6 @@ pub static NETWORK_POLICY: Kind = Kind {
         prepare_create: |object| set_generation(object, 1),
         prepare_update: bump_generation,
         validate,
-        validate_gated,
         warnings: |policy, _| warnings(Cursor::top(policy, NetworkPolicy::SPEC)),
         ..Strategy::PLAIN
     },
@@ -105,23 +104,6 @@ fn validate(object: &Value) -> Causes {
     })
 }
 
-fn validate_gated(object: &Value, _: Option<&Value>, gates: &FeatureGates) -> Causes {
-    if !gates.enabled(Gate::StrictIPCIDRValidation) {
-        return Causes::new();
-    }
-    findings_at(object, NetworkPolicy::SPEC, |spec, findings| {
-        each_rule(spec, |_, peers| {
-            for peer in peers.items() {
-                let block = peer.field(Peer::IP_BLOCK);
-                block.field(IPBlock::CIDR).name(names::masked_cidr, findings);
-                for except in block.field(IPBlock::EXCEPT).items() {
-                    except.name(names::masked_cidr, findings);
-                }
-            }
-        });
-    })
-}
-
 fn validate_port(port: Cursor<'_, Port>, findings: &mut Findings) {
     port.field(Port::PROTOCOL).supported(&["TCP", "UDP", "SCTP"], findings);
     let first = port.field(Port::PORT);
@@ -162,10 +144,10 @@ fn validate_ip_block(block: Cursor<'_, IPBlock>, findings: &mut Findings) {
     if !network.require("", findings) {
         return;
     }
-    network.name(names::host_cidr, findings);
+    network.name(names::legacy_cidr, findings);
     let Ok(outer) = network.text().parse::<IpNet>() else { return };
     for except in block.field(IPBlock::EXCEPT).items() {
-        except.name(names::host_cidr, findings);
+        except.name(names::legacy_cidr, findings);
         let Ok(inner) = except.text().parse::<IpNet>() else { continue };
         if inner.prefix_len() <= outer.prefix_len() || !outer.contains(&inner) {
             except.invalid("must be a strict subset of `cidr`", findings);

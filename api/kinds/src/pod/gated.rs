@@ -11,12 +11,12 @@ use api_types::core::{
     ServiceAccountTokenProjection, TopologySpreadConstraint, Volume, VolumeMount,
     VolumeMountStatus, VolumeProjection,
 };
-use api_types::meta::PartialObjectMetadata;
 
 use super::{annotations, defaults, resources, scheduling};
 use crate::defaults::Defaults;
 use crate::features::fields::{Fields, GatedFields, drop_gated, drop_unused, fields};
 use crate::findings::Findings;
+use crate::meta::has_controller;
 use crate::validation::Cursor;
 use crate::{FeatureGates, Gate};
 
@@ -121,8 +121,6 @@ const OF_SPEC: GatedFields = &[
             TopologySpreadConstraint::MATCH_LABEL_KEYS
         ]],
     ),
-    (Gate::PodCertificateRequest, &[of_projections![VolumeProjection::POD_CERTIFICATE]]),
-    (Gate::PodLevelResources, &[fields![PodSpec::RESOURCES]]),
     (
         Gate::VolumeBindMountOptions,
         &[of_containers![Container::VOLUME_MOUNTS, VolumeMount::BIND_MOUNT_OPTIONS]],
@@ -130,18 +128,9 @@ const OF_SPEC: GatedFields = &[
 ];
 
 const OF_STATUS: GatedFields = &[
-    (Gate::CSIVolumeHealth, &[fields![PodStatus::VOLUME_HEALTH]]),
-    (
-        Gate::DRANodeAllocatableResources,
-        &[fields![PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES]],
-    ),
     (
         Gate::ImageVolumeWithDigest,
         &[of_statuses![ContainerStatus::VOLUME_MOUNTS, VolumeMountStatus::VOLUME_STATUS]],
-    ),
-    (
-        Gate::InPlacePodLevelResourcesVerticalScaling,
-        &[fields![PodStatus::RESOURCES | PodStatus::ALLOCATED_RESOURCES]],
     ),
     (Gate::ResourceHealthStatus, &[of_statuses![ContainerStatus::ALLOCATED_RESOURCES_STATUS]]),
     (
@@ -159,8 +148,11 @@ const UNSUPPORTED_IN_SPEC: &[Fields] = &[
     of_containers![Container::HOST_CGROUP_NAMESPACE],
     of_containers![Container::SECURITY_CONTEXT, SecurityContext::CGROUP_OPTIONS],
 ];
-const UNSUPPORTED_IN_STATUS: &[Fields] =
-    &[fields![PodStatus::EXTRA_NODE_ALLOCATABLE_RESOURCES | PodStatus::VOLUME_STATUSES]];
+const UNSUPPORTED_IN_STATUS: &[Fields] = &[
+    fields![PodStatus::EXTRA_NODE_ALLOCATABLE_RESOURCES | PodStatus::VOLUME_STATUSES],
+    // Kubernetes has removed these. The schema has them, because stored pods may.
+    fields![PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES | PodStatus::VOLUME_HEALTH],
+];
 
 /// Drops the disabled fields of a pod, and the defaults that the stored pod lacks.
 pub(super) fn drop_from_pod(new: &mut Value, old: Option<&Value>, gates: &FeatureGates) {
@@ -261,8 +253,7 @@ fn refuse_restart_of_all(spec: Cursor<'_, PodSpec>, findings: &mut Findings) {
 /// The gates that [`validate`] applies to the spec in an object. The template of a running workload
 /// may be older than the limits of init containers, so what a controller makes of it is exempt.
 pub(crate) fn gates_for(object: &Value, gates: &FeatureGates) -> FeatureGates {
-    let owners = PartialObjectMetadata::of(object).metadata().owner_references();
-    if owners.iter().any(|owner| owner.controller() == Some(true)) {
+    if has_controller(object) {
         gates.with(Gate::PodLevelResourcesFixInitContainerLimits, false)
     } else {
         *gates
@@ -337,7 +328,8 @@ mod tests {
         let mut new = json!({
             "spec": {"podNetwork": "Default",
                      "containers": [{"hostCgroupNamespace": true, "securityContext": context}]},
-            "status": {"volumeStatuses": [{"name": "v"}], "extraNodeAllocatableResources": [{}]},
+            "status": {"volumeStatuses": [{"name": "v"}], "extraNodeAllocatableResources": [{}],
+                       "volumeHealth": [{"name": "v"}], "nodeAllocatableResourceClaimStatuses": [{}]},
         });
         let gates = [Gate::CgroupOptions, Gate::CgroupNamespacesSupport, Gate::CSIVolumeHealth]
             .into_iter()

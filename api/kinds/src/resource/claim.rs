@@ -60,11 +60,6 @@ const GATED: GatedFields = &[
         ],
     ),
     (Gate::DRADerivedAttributes, &[of_requests![Exact::DERIVED_ATTRIBUTES]]),
-    (
-        Gate::DRADeviceBindingConditions,
-        &[of_results![Allocated::BINDING_CONDITIONS | Allocated::BINDING_FAILURE_CONDITIONS]],
-    ),
-    (Gate::DRADeviceTaints, &[of_requests![Exact::TOLERATIONS]]),
     (Gate::DRAOptionalNodeOperations, &[of_results![Allocated::SKIP_NODE_OPERATIONS]]),
 ];
 

@@ -39,16 +39,9 @@ const GATED: GatedFields = &[
         ],
     ),
     (
-        Gate::DRADeviceBindingConditions,
-        &[of_devices![
-            Device::BINDING_CONDITIONS | Device::BINDING_FAILURE_CONDITIONS | Device::BINDS_TO_NODE
-        ]],
-    ),
-    (
         Gate::DRADeviceCompatibilityGroups,
         &[of_devices![Device::CONSUMES_COUNTERS, Consumption::COMPATIBILITY_GROUPS]],
     ),
-    (Gate::DRADeviceTaints, &[of_devices![Device::TAINTS]]),
     (
         Gate::DRAListTypeAttributes,
         &[of_devices![
@@ -62,18 +55,6 @@ const GATED: GatedFields = &[
     ),
     (Gate::DRANodeAllocatableResources, &[of_devices![Device::NODE_ALLOCATABLE_RESOURCES]]),
     (Gate::DRAOptionalNodeOperations, &[fields![ResourceSlice::SPEC, Spec::SKIP_NODE_OPERATIONS]]),
-    (
-        Gate::DRAPartitionableDevices,
-        &[
-            fields![ResourceSlice::SPEC, Spec::SHARED_COUNTERS | Spec::PER_DEVICE_NODE_SELECTION],
-            of_devices![
-                Device::CONSUMES_COUNTERS
-                    | Device::NODE_NAME
-                    | Device::NODE_SELECTOR
-                    | Device::ALL_NODES
-            ],
-        ],
-    ),
     (
         Gate::DRAPartitionableDevicesType,
         &[fields![ResourceSlice::SPEC, Spec::PARTITION_TYPE_ATTRIBUTE]],

@@ -1,5 +1,6 @@
 //! scheduling.k8s.io: priorities, and the kinds of gang scheduling.
 
+pub(crate) mod delegation;
 pub mod pod_group;
 mod priority_class;
 pub mod v1alpha3;

@@ -9,7 +9,7 @@ use api_types::scheduling::{
 };
 use api_types::{ConditionStatus, Field, View, typed};
 
-use crate::findings::Findings;
+use crate::findings::{Findings, Shown};
 use crate::kind::{age, column, status};
 use crate::validation::{Cursor, conditions, findings_at};
 use crate::warnings::Warnings;
@@ -32,7 +32,15 @@ pub static POD_GROUP: Kind = Kind {
                 spec.set_default(Spec::DISRUPTION_MODE, typed!(DisruptionMode { single: {} }));
             }
         },
-        validate: |group| findings_at(group, PodGroup::SPEC, validate_spec),
+        validate: |group| {
+            findings_at(group, PodGroup::SPEC, |spec, findings| {
+                validate_spec(spec, findings);
+                // The template in a stored Workload may break this rule.
+                if !spec.has(Spec::WORKLOAD_REF) {
+                    validate_disruption_mode(spec, findings);
+                }
+            })
+        },
         validate_update: |new, old| {
             findings_at(new, PodGroup::SPEC, |spec, findings| {
                 validate_change(spec, PodGroup::of(old).spec(), findings)
@@ -99,6 +107,16 @@ pub(crate) fn validate_spec(spec: Cursor<'_, Spec>, findings: &mut Findings) {
     }
     spec.field(Spec::PRIORITY_CLASS_NAME).optional_name(names::dns1123_subdomain, findings);
     spec.field(Spec::PREEMPTION_POLICY).known(findings);
+}
+
+/// Findings about a group, or its template, that is disrupted as a whole and is no gang.
+pub(super) fn validate_disruption_mode(spec: Cursor<'_, Spec>, findings: &mut Findings) {
+    let mode = spec.field(Spec::DISRUPTION_MODE);
+    if mode.has(DisruptionMode::ALL) && !spec.scheduling_policy().has(Policy::GANG) {
+        let message =
+            r#"cannot have "all" disruption mode when scheduling policy is other than "gang""#;
+        findings.invalid(mode.at, Shown::Omitted, message);
+    }
 }
 
 /// Warnings about a new group or template. The scheduler reads only the pods' preemption policies,

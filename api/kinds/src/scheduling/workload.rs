@@ -3,12 +3,11 @@
 use api_json::Value;
 use api_types::View;
 use api_types::scheduling::{
-    DisruptionMode, PodGroupSchedulingPolicy as Policy, PodGroupSpec, PodGroupTemplate,
-    TypedLocalObjectReference as Reference, Workload, WorkloadSpec,
+    PodGroupSpec, PodGroupTemplate, TypedLocalObjectReference as Reference, Workload, WorkloadSpec,
 };
 
 use super::pod_group;
-use crate::findings::{Findings, Shown};
+use crate::findings::Findings;
 use crate::validation::{Cursor, findings_at};
 use crate::warnings::Warnings;
 use crate::{Causes, Kind, Strategy, names};
@@ -49,13 +48,7 @@ fn validate(spec: Cursor<'_, WorkloadSpec>, findings: &mut Findings) {
         &|template, findings| {
             template.field(PodGroupTemplate::NAME).required_name(names::dns1123_label, findings);
             pod_group::validate_spec(template.cast(), findings);
-
-            // A PodGroup is not checked for this: it may come from a template that is stored.
-            let mode = template.field(PodGroupTemplate::DISRUPTION_MODE);
-            if mode.has(DisruptionMode::ALL) && !template.scheduling_policy().has(Policy::GANG) {
-                let message = r#"cannot have "all" disruption mode when scheduling policy is other than "gang""#;
-                findings.invalid(mode.at, Shown::Omitted, message);
-            }
+            pod_group::validate_disruption_mode(template.cast(), findings);
         },
     );
 

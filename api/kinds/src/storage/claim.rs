@@ -227,7 +227,7 @@ fn validate_update(new: &Value, old: &Value) -> Causes {
             findings.invalid(Path::root("metadata.annotations").field(OLD_CLASS), class, IMMUTABLE);
         }
 
-        // An earlier release may have stored only one of `dataSource` and `dataSourceRef`.
+        // A stored claim may have only one of `dataSource` and `dataSourceRef`.
         let mut before = old.clone();
         normalize_data_sources(&mut before, old.spec());
         if !same(without_allowed_changes(new, old).json(), before.spec().json()) {

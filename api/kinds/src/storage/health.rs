@@ -1,4 +1,4 @@
-//! Validation of the health of a volume, which pods and claims have in their status.
+//! Validation of the health of a volume, which a claim has in its status.
 
 use std::collections::BTreeSet;
 
@@ -13,9 +13,6 @@ const CONDITIONS_MAX: usize = 16;
 const REASON_BYTES_MAX: usize = 256;
 const MESSAGE_BYTES_MAX: usize = 1024;
 
-/// The enum also has the alpha values `Healthy` and `Unknown`, which the previous release refuses.
-const STATUSES: [&str; 3] = ["DataLoss", "Degraded", "Inaccessible"];
-
 /// Findings about the conditions of one volume.
 pub(crate) fn validate(list: Cursor<'_, ListOf<Condition>>, findings: &mut Findings) {
     if !list.max_items(CONDITIONS_MAX, findings) {
@@ -28,7 +25,7 @@ pub(crate) fn validate(list: Cursor<'_, ListOf<Condition>>, findings: &mut Findi
         if !seen.insert((status, condition.read().reason())) {
             findings.duplicate(condition.at, condition.value);
         }
-        condition.field(Condition::STATUS).required_one_of(&STATUSES, findings);
+        condition.field(Condition::STATUS).required_known(findings);
         condition.field(Condition::REASON).required_name(conditions::reason, findings);
         condition.field(Condition::REASON).max_bytes(REASON_BYTES_MAX, findings);
         condition.field(Condition::MESSAGE).max_bytes(MESSAGE_BYTES_MAX, findings);

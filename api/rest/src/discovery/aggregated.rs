@@ -5,25 +5,22 @@ use api_kinds::Kind;
 
 use super::catalog::{Group, GroupVersion};
 
-/// The versions of the document with their media types.
-const VERSIONS: [(&str, &str); 2] = [
-    ("v2", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList"),
-    ("v2beta1", "application/json;g=apidiscovery.k8s.io;v=v2beta1;as=APIGroupDiscoveryList"),
-];
+pub(super) const MEDIA_TYPE: &str =
+    "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// The version and media type that a client asks for, if any.
-pub(super) fn negotiate(accept: &str) -> Option<(&'static str, &'static str)> {
-    accept.split(',').find_map(|clause| {
+/// Whether an `Accept` header asks for this document.
+pub(super) fn is_accepted(accept: &str) -> bool {
+    accept.split(',').any(|clause| {
         let has = |parameter: &str| clause.split(';').any(|given| given.trim() == parameter);
-        VERSIONS.into_iter().find(|(_, media_type)| media_type.split(';').skip(1).all(has))
+        MEDIA_TYPE.split(';').skip(1).all(has)
     })
 }
 
-pub(super) fn document<'g>(groups: impl Iterator<Item = &'g Group>, version: &str) -> Value {
+pub(super) fn document<'g>(groups: impl Iterator<Item = &'g Group>) -> Value {
     let items: Value = groups.map(group).collect();
     json!({
         "kind": "APIGroupDiscoveryList",
-        "apiVersion": format!("apidiscovery.k8s.io/{version}"),
+        "apiVersion": "apidiscovery.k8s.io/v2",
         "metadata": {},
         "items": items,
     })

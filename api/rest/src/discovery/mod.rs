@@ -61,20 +61,17 @@ async fn discovery(
 ) -> Option<Response> {
     // Only `/api` and `/apis` have an aggregated form.
     let is_root = !path.contains('/');
-    let (version, media_type) = match aggregated::negotiate(text(headers, header::ACCEPT)) {
-        Some(accepted) if is_root => accepted,
-        _ => {
-            let document = legacy::document(api, &groups, path)?;
-            return Some(response::json(StatusCode::OK, document.to_string(), &[]));
-        }
-    };
+    if !is_root || !aggregated::is_accepted(text(headers, header::ACCEPT)) {
+        let document = legacy::document(api, &groups, path)?;
+        return Some(response::json(StatusCode::OK, document.to_string(), &[]));
+    }
 
     groups.retain(|group| group.name.is_empty() == (path == "api"));
     catalog::fetch_remote(api, &mut groups, RemoteDocument::Discovery).await;
-    let document = aggregated::document(groups.iter(), version).to_string() + "\n";
+    let document = aggregated::document(groups.iter()).to_string() + "\n";
     let hash = api_schema::openapi::hash(document.as_bytes());
     let body = if etag::is_known(headers, &hash) { None } else { Some(document.into()) };
-    Some(etag::respond(media_type, &hash, body))
+    Some(etag::respond(aggregated::MEDIA_TYPE, &hash, body))
 }
 
 fn paths(groups: &[catalog::Group]) -> Value {

@@ -424,5 +424,5 @@ fn apply_strategy(api: &Api, context: &Context, object: &mut Value, warnings: &m
         (strategy.drop_disabled)(object, None, gates);
         warnings.extend((strategy.unprepared_warnings)(object));
     }
-    strategy.prepare_enabled(object, gates, strategy.prepare_create);
+    (strategy.prepare_create)(object);
 }

@@ -171,14 +171,15 @@ pub(crate) fn shape<'a>(
         .map_err(|error| Status::bad_request(error.of_kind(ty.kind.version, ty.kind.kind)))
 }
 
-/// Refuses an object of another kind than its path names.
+/// Refuses an object of another kind than its path names. Only one of a built-in kind may omit its
+/// `apiVersion` and `kind`.
 pub(crate) fn check_kind(kind: &Kind, object: &Value) -> Result<(), Status> {
     let api_version = object["apiVersion"].as_str().unwrap_or_default();
     let found = object["kind"].as_str().unwrap_or_default();
     let expected = kind.api_version();
-    if (api_version.is_empty() || api_version == expected)
-        && (found.is_empty() || found == kind.kind)
-    {
+    let fits =
+        |given: &str, wanted: &str| given == wanted || (given.is_empty() && !kind.is_custom());
+    if fits(api_version, &expected) && fits(found, kind.kind) {
         return Ok(());
     }
     Err(Status::bad_request(format!(

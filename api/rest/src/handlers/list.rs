@@ -106,7 +106,7 @@ pub(crate) async fn page(
     query: &Query,
     filter: &SelectionPredicate,
 ) -> Result<Page, Status> {
-    list_options::check(query, false, &api.config.gates)?;
+    list_options::check(query, false)?;
     if query.continue_token.is_some()
         && query.resource_version.as_deref().is_some_and(|version| version != "0")
     {

@@ -278,9 +278,7 @@ impl Update<'_> {
         }
         (strategy.drop_disabled)(new, Some(old), gates);
         match subresource {
-            "" | "scale" => {
-                strategy.prepare_enabled(new, gates, |new| (strategy.prepare_update)(new, old))
-            }
+            "" | "scale" => (strategy.prepare_update)(new, old),
             "status" => (strategy.prepare_status)(new, old),
             other => partial_update(other).iter().for_each(|rules| (rules.prepare)(new, old)),
         }
@@ -288,8 +286,7 @@ impl Update<'_> {
         // Two kinds need more than a strategy gets: the stored version, and the time.
         if subresource.is_empty() && kind.is(&autoscaling::v1::HORIZONTAL_POD_AUTOSCALER) {
             let stored = codec::decode(kind.stored(), served)?;
-            strategy
-                .prepare_enabled(new, gates, |new| autoscaling::v1::count_rewrite(new, &stored));
+            autoscaling::v1::count_rewrite(new, &stored);
         }
         if subresource == "status" && kind.is(&volume::PERSISTENT_VOLUME) {
             volume::stamp_phase(new, old, api.now_us());

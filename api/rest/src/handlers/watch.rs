@@ -144,7 +144,7 @@ pub(super) async fn begin(
     if !name.is_empty() {
         filter = filter.named(name);
     }
-    list_options::check(query, true, &api.config.gates)?;
+    list_options::check(query, true)?;
 
     let (start, initial) = start_position(api, context, query, &filter).await?;
     let cursor = match open_cursor(api, context, &filter, start) {

@@ -1,12 +1,12 @@
 //! Validation of `metav1.ListOptions`, for lists and watches, in Kubernetes' words.
 
-use api_kinds::{Cause, FeatureGates, Gate, Reason};
+use api_kinds::{Cause, Reason};
 
 use super::query::Query;
 use crate::Status;
 
 /// Refuses options that contradict each other.
-pub(crate) fn check(query: &Query, watches: bool, gates: &FeatureGates) -> Result<(), Status> {
+pub(crate) fn check(query: &Query, watches: bool) -> Result<(), Status> {
     let mut causes = Vec::new();
     let mut refuse = |reason: Reason, field: &str, message: String| {
         causes.push(Cause { reason, field: field.to_owned(), message });
@@ -21,11 +21,6 @@ pub(crate) fn check(query: &Query, watches: bool, gates: &FeatureGates) -> Resul
                 "resourceVersionMatch",
                 "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan",
             );
-        }
-        // `false` stays allowed: watches of `trireme.v1` begin with it.
-        if query.send_initial_events == Some(true) && !gates.enabled(Gate::WatchList) {
-            let why = "sendInitialEvents is forbidden for watch unless the WatchList feature gate is enabled";
-            forbid("sendInitialEvents", why);
         }
         if query.send_initial_events.is_none() && version_match.is_some() {
             forbid(

@@ -45,11 +45,13 @@ impl SelectionPredicate {
                 _ => {}
             }
 
-            // As in Kubernetes, `metadata.namespace` is unknown for cluster-wide kinds with
-            // selectable fields of their own.
-            let has_namespace_field = kind.namespaced()
-                || kind.selectable.is_empty()
-                || kind.builtin_name() == "IPAddress";
+            // As in Kubernetes, `metadata.namespace` is unknown for most cluster-wide kinds with
+            // selectable fields of their own, and for one other kind.
+            let has_namespace_field = match kind.builtin_name() {
+                "IPAddress" => true,
+                "PodCertificateRequest" => false,
+                _ => kind.namespaced() || kind.selectable.is_empty(),
+            };
             let known = term.field == "metadata.name"
                 || (term.field == "metadata.namespace" && has_namespace_field)
                 || kind.selectable.iter().any(|(name, _)| *name == term.field)
@@ -150,9 +152,7 @@ fn unknown_field(kind: &Kind, field: &str) -> String {
             "field label not supported for {}, Kind=ResourceSlice: {field}",
             kind.api_version()
         ),
-        name if matches!(name, "IPAddress" | "ReplicaSet")
-            || (kind.selectable.is_empty() && !kind.is_custom()) =>
-        {
+        name if name == "IPAddress" || (kind.selectable.is_empty() && !kind.is_custom()) => {
             format!(
                 "{field:?} is not a known field selector: only \"metadata.name\", \"metadata.namespace\""
             )

@@ -65,8 +65,28 @@ async fn change_definition(server: &Server, changes: &[(&str, Value)]) {
     server.patch(CRD, "application/json-patch+json", &patch).await.ok();
 }
 
+/// An object with the version of a path, and its kind.
+fn typed(path: &str, mut object: Value) -> Value {
+    object["apiVersion"] = format!("example.com/{}", path.split('/').nth(3).unwrap()).into();
+    object["kind"] = "Service".into();
+    object
+}
+
 async fn create(server: &Server, path: &str, name: &str, spec: Value) -> Answer {
-    server.post(path, &json!({"metadata": {"name": name}, "spec": spec})).await
+    server.post(path, &typed(path, json!({"metadata": {"name": name}, "spec": spec}))).await
+}
+
+#[tokio::test]
+async fn a_custom_object_needs_its_version_and_kind() {
+    let server = establish(Server::new().await).await;
+    let stored = create(&server, V1, "a", json!({})).await.ok();
+    for field in ["apiVersion", "kind"] {
+        let mut object = stored.clone();
+        object.as_object_mut().unwrap().remove(field);
+        assert_eq!(server.put(&format!("{V1}/a"), &object).await.code, 400, "{field}");
+        object["metadata"] = json!({"name": "b"});
+        assert_eq!(server.post(V1, &object).await.code, 400, "{field}");
+    }
 }
 
 fn stored(server: &Server, name: &str) -> Option<Value> {
@@ -139,7 +159,10 @@ async fn objects_are_pruned_defaulted_and_validated() {
     );
     for (name, code) in [("a", 422), ("b", 404)] {
         assert_eq!(
-            server.put(&format!("{V1}/{name}"), &json!({"metadata": {"name": name}})).await.code,
+            server
+                .put(&format!("{V1}/{name}"), &typed(V1, json!({"metadata": {"name": name}})))
+                .await
+                .code,
             code
         );
     }
@@ -195,7 +218,7 @@ async fn long_lists_come_in_every_form() {
         server
             .post(
                 V1,
-                &json!({"metadata": metadata, "spec": {"size": size, "color": if size == 3 { "red" } else { "" }}}),
+                &typed(V1, json!({"metadata": metadata, "spec": {"size": size, "color": if size == 3 { "red" } else { "" }}})),
             )
             .await
             .ok();
@@ -358,7 +381,7 @@ async fn a_selector_finds_labels_that_are_most_of_their_object() {
     let server = establish(Server::new().await).await;
     let value = "v".repeat(60);
     let labels: Value = (0..200).map(|n| (format!("l{n}"), json!(value))).collect();
-    server.post(V1, &json!({"metadata": {"name": "a", "labels": labels}})).await.ok();
+    server.post(V1, &typed(V1, json!({"metadata": {"name": "a", "labels": labels}}))).await.ok();
     for (label, count) in [("l7", 1), ("l199", 1), ("l200", 0)] {
         let list = server.get(&format!("{V1}?labelSelector={label}%3D{value}")).await.ok();
         assert_eq!(list["items"].as_array().unwrap().len(), count, "{label}");

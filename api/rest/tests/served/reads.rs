@@ -230,3 +230,31 @@ async fn an_index_that_nobody_reads_lets_go_of_replaced_pods() {
         .unwrap_err();
     assert_eq!(Arc::strong_count(&replaced), holders - 1);
 }
+
+#[tokio::test]
+async fn a_field_selector_that_kubernetes_lacks_is_refused() {
+    let server = Server::new().await;
+    let requests = "/apis/certificates.k8s.io/v1/podcertificaterequests";
+    for (path, field, code) in [
+        ("/apis/apps/v1/replicasets", "status.replicas", 400),
+        ("/apis/apps/v1/replicasets", "metadata.namespace", 200),
+        ("/api/v1/replicationcontrollers", "status.replicas", 200),
+        (requests, "metadata.namespace", 400),
+        (requests, "spec.nodeName", 200),
+    ] {
+        let answer = server.get(&format!("{path}?fieldSelector={field}%3D1")).await;
+        assert_eq!(answer.code, code, "{path} {field}");
+    }
+}
+
+#[tokio::test]
+async fn aggregated_discovery_has_only_the_version_v2() {
+    let server = Server::new().await;
+    for (version, kind) in [("v2", "APIGroupDiscoveryList"), ("v2beta1", "APIGroupList")] {
+        let accept = format!(
+            "application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList,application/json"
+        );
+        let answer = server.send(http::Method::GET, "/apis", &[("accept", &accept)], "").await;
+        assert_eq!(answer.ok()["kind"], kind);
+    }
+}

@@ -13,10 +13,9 @@ use crate::pod::{self, MIRROR};
 use crate::review::{Operation, Refusal, Review, require};
 
 /// The fields of a status that name claims, which the node of the pod may then read.
-const CLAIM_STATUSES: [Field<PodStatus, Value>; 3] = [
+const CLAIM_STATUSES: [Field<PodStatus, Value>; 2] = [
     PodStatus::RESOURCE_CLAIM_STATUSES.untyped(),
     PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS.untyped(),
-    PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES.untyped(),
 ];
 
 pub(super) fn check(review: &Review<'_>, object: &Value, node: &str) -> Result<(), Refusal> {

@@ -60,7 +60,6 @@ pub static SERVICE: Kind = Kind {
             }
         },
         validate: validate::service,
-        validate_gated: validate::masked_ranges,
         select_causes: validate::select_causes,
         validate_update: update::validate,
         validate_status: validate::load_balancer,

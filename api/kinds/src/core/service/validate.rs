@@ -17,7 +17,7 @@ use crate::findings::Findings;
 use crate::meta;
 use crate::pod::{check_port, check_port_number};
 use crate::validation::{Cursor, findings_at, findings_of};
-use crate::{Cause, Causes, FeatureGates, Gate, names};
+use crate::{Cause, Causes, names};
 
 const DISTRIBUTIONS: &[&str] = &["PreferClose", "PreferSameZone", "PreferSameNode"];
 /// The annotation that came before `loadBalancerSourceRanges`.
@@ -88,7 +88,7 @@ fn validate_annotations(
         return;
     }
     for range in ranges.text().split(',').map(str::trim) {
-        findings.names(ranges.at, range, names::host_cidr(range));
+        findings.names(ranges.at, range, names::legacy_cidr(range));
     }
 }
 
@@ -228,32 +228,6 @@ fn validate_addresses(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     }
 }
 
-/// Findings about source ranges that have host bits set.
-pub(super) fn masked_ranges(object: &Value, _: Option<&Value>, gates: &FeatureGates) -> Causes {
-    if !gates.enabled(Gate::StrictIPCIDRValidation) {
-        return Causes::new();
-    }
-    findings_of::<Service>(object, |service, findings| {
-        let metadata = service.field(Service::METADATA);
-        let spec = service.field(Service::SPEC);
-        let annotations = metadata.field(ObjectMeta::ANNOTATIONS);
-        let annotated = annotations.key(SOURCE_RANGES);
-        let ranges = spec
-            .field(ServiceSpec::LOAD_BALANCER_SOURCE_RANGES)
-            .shown_at(spec.at.field("LoadBalancerSourceRanges"));
-
-        if ranges.is_empty() {
-            for text in annotated.text().split(',').map(str::trim) {
-                findings.names(annotated.at, text, names::masked_cidr(text));
-            }
-        }
-        for range in ranges.items() {
-            let text = range.text().trim();
-            findings.names(range.at, text, names::masked_cidr(text));
-        }
-    })
-}
-
 fn validate_load_balancing(spec: Cursor<'_, ServiceSpec>, findings: &mut Findings) {
     let is_balanced = spec.is(ServiceType::LoadBalancer);
     let ranges = spec
@@ -264,7 +238,7 @@ fn validate_load_balancing(spec: Cursor<'_, ServiceSpec>, findings: &mut Finding
     }
     for range in ranges.items() {
         let text = range.text().trim();
-        findings.names(range.at, text, names::host_cidr(text));
+        findings.names(range.at, text, names::legacy_cidr(text));
     }
 
     let class = spec.field(ServiceSpec::LOAD_BALANCER_CLASS);

@@ -2,19 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api_types::ListOf;
 use api_types::core::{
     Container, ContainerExtendedResourceRequest as Mapping, ContainerStatus,
-    NodeAllocatableMappedResources as Mapped, NodeAllocatableOverheadResources as Overhead,
-    NodeAllocatableResourceClaimStatus as NodeAllocatable,
     PodExtendedResourceClaimStatus as Extended, PodResourceClaim,
     PodResourceClaimStatus as ClaimStatus, PodSpec, PodStatus, ResourceHealth, ResourceStatus,
 };
-use api_types::{Amount, ListOf};
 
 use crate::accessors::by_name;
 use crate::findings::Findings;
 use crate::names;
-use crate::pod::requests::is_pod_level;
 use crate::validation::Cursor;
 
 /// Bytes of a driver's message about a device.
@@ -28,7 +25,6 @@ pub(super) fn validate(status: Cursor<'_, PodStatus>, spec: &PodSpec, findings: 
     if let Some(extended) = status.find(PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS) {
         validate_extended_resources(extended, spec, findings);
     }
-    validate_node_allocatable(status, spec, findings);
 
     for (list, containers) in [
         (PodStatus::CONTAINER_STATUSES, spec.containers()),
@@ -110,69 +106,6 @@ fn validate_extended_resources(
     }
 
     status.field(Extended::RESOURCE_CLAIM_NAME).required_name(names::dns1123_subdomain, findings);
-}
-
-/// Findings about the CPU and memory that claims have allocated.
-fn validate_node_allocatable(
-    status: Cursor<'_, PodStatus>,
-    spec: &PodSpec,
-    findings: &mut Findings,
-) {
-    let Some(list) = status.find(PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES) else {
-        return;
-    };
-    let generated = status.resource_claim_statuses().iter().map(ClaimStatus::resource_claim_name);
-    let known: BTreeSet<&str> = spec
-        .resource_claims()
-        .iter()
-        .map(PodResourceClaim::resource_claim_name)
-        .chain(generated)
-        .collect();
-
-    let check_name = |name: Cursor<'_, String>, findings: &mut Findings| {
-        if name.require("", findings) && !is_pod_level(name.text()) {
-            name.invalid("must be a node allocatable resource name", findings);
-        }
-    };
-    let check_amount = |amount: Cursor<'_, Amount>, findings: &mut Findings| {
-        if amount.quantity().is_some_and(|amount| amount.sign().is_lt()) {
-            amount.invalid("must be non-negative", findings);
-        }
-    };
-
-    list.unique_by(NodeAllocatable::RESOURCE_CLAIM_NAME, findings);
-    for claim in list.items() {
-        let name = claim.field(NodeAllocatable::RESOURCE_CLAIM_NAME);
-        if name.require("", findings) && !known.contains(name.text()) {
-            name.invalid("no mapping found in pod reference", findings);
-        }
-        claim.field(NodeAllocatable::CONTAINERS).unique(findings);
-
-        let mapping = claim.field(NodeAllocatable::MAPPING);
-        mapping.unique_by(Mapped::NAME, findings);
-        for mapped in mapping.items() {
-            check_name(mapped.field(Mapped::NAME), findings);
-            mapped.field(Mapped::QUANTITY).require("", findings);
-            check_amount(mapped.field(Mapped::QUANTITY), findings);
-        }
-
-        let overheads = claim.field(NodeAllocatable::OVERHEAD);
-        overheads.unique_by(Overhead::NAME, findings);
-
-        for overhead in overheads.items() {
-            check_name(overhead.field(Overhead::NAME), findings);
-            let amounts =
-                [overhead.field(Overhead::PER_POD), overhead.field(Overhead::PER_CONTAINER)];
-            if !amounts.iter().any(Cursor::is_set) {
-                findings.invalid(
-                    overhead.at,
-                    "",
-                    "at least one of perPod or perContainer must be set",
-                );
-            }
-            amounts.into_iter().for_each(|amount| check_amount(amount, findings));
-        }
-    }
 }
 
 /// The health of devices must be about resources that their container has.

@@ -8,8 +8,8 @@ use std::net::IpAddr;
 use api_json::Value;
 use api_types::core::{
     Container, ContainerRestartRule, ContainerStatus, ContainerUser, HostIP, ImageVolumeStatus,
-    LinuxContainerUser, Pod, PodCondition, PodIP, PodSpec, PodStatus, PodVolumeHealth,
-    RestartPolicy, Volume, VolumeMountStatus,
+    LinuxContainerUser, Pod, PodCondition, PodIP, PodSpec, PodStatus, RestartPolicy,
+    VolumeMountStatus,
 };
 use api_types::meta::ObjectMeta;
 use api_types::{ListOf, View};
@@ -21,7 +21,7 @@ use crate::defaults::Defaults;
 use crate::findings::Findings;
 use crate::kind::keep_all_but_status;
 use crate::validation::{Cursor, findings_of};
-use crate::{Causes, names, storage};
+use crate::{Causes, names};
 
 const NEGATIVE: &str = "must be a non-negative integer";
 /// Kubernetes' limit.
@@ -42,7 +42,6 @@ pub(super) fn prepare(new: &mut Value, old: &Value) {
         PodStatus::QOS_CLASS.untyped(),
         PodStatus::RESOURCE_CLAIM_STATUSES.untyped(),
         PodStatus::EXTENDED_RESOURCE_CLAIM_STATUS.untyped(),
-        PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES.untyped(),
         PodStatus::OBSERVED_GENERATION.untyped(),
     ] {
         if !status.has(field) {
@@ -104,7 +103,6 @@ pub(super) fn validate(new: &Value, old: &Value) -> Causes {
         status.immutable(PodStatus::QOS_CLASS, before, findings);
         validate_container_states(status, before, spec, findings);
         devices::validate(status, spec, findings);
-        validate_volume_health(status.field(PodStatus::VOLUME_HEALTH), spec, findings);
         validate_pod_and_host_ips(status, findings);
         for list in STATUS_LISTS {
             for container in status.field(list).items() {
@@ -232,25 +230,6 @@ fn validate_user_and_mounts(
                 .require("imageRef must not be empty", findings);
             image.field(ImageVolumeStatus::IMAGE_REF).max_bytes(IMAGE_REF_BYTES_MAX, findings);
         }
-    }
-}
-
-fn validate_volume_health(
-    list: Cursor<'_, ListOf<PodVolumeHealth>>,
-    spec: &PodSpec,
-    findings: &mut Findings,
-) {
-    if list.is_empty() {
-        return;
-    }
-    let volumes = by_name(spec.volumes(), Volume::NAME);
-    list.unique_by(PodVolumeHealth::NAME, findings);
-    for volume in list.items() {
-        let name = volume.field(PodVolumeHealth::NAME);
-        if name.require("", findings) && !volumes.contains_key(name.text()) {
-            findings.not_found(name.at, name.text());
-        }
-        storage::health::validate(volume.field(PodVolumeHealth::HEALTH_CONDITIONS), findings);
     }
 }
 

@@ -94,10 +94,6 @@ async fn a_gate_that_is_turned_off_drops_or_refuses_its_field() {
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"},
         "minReplicas": 0, "maxReplicas": 1, "metrics": [{"type": "External", "external": metric}],
     }});
-    let pod_level = template(
-        json!({"containers": [container(json!({}))], "resources": {"limits": {"cpu": "7"}}}),
-    );
-    let tainted = slice(json!({"name": "d", "taints": [{"key": "a", "effect": "None"}]}));
     let driver = (
         "/apis/storage.k8s.io/v1/csidrivers",
         json!({"spec": {"preventPodSchedulingIfMissing": true}}),
@@ -105,7 +101,6 @@ async fn a_gate_that_is_turned_off_drops_or_refuses_its_field() {
     let all = Server::new().await;
     // With the gate off, the answer has this code. One that succeeds lacks the text.
     for (gate, (path, mut object), code, text) in [
-        (Gate::PodLevelResources, pod_level, 201, "limits"),
         (Gate::ContainerRestartRules, restarts("Restart"), 201, "Never"),
         (
             Gate::RestartAllContainersOnContainerExits,
@@ -113,7 +108,6 @@ async fn a_gate_that_is_turned_off_drops_or_refuses_its_field() {
             422,
             "RestartAllContainers",
         ),
-        (Gate::DRADeviceTaints, tainted, 201, "taints"),
         (Gate::DRAConsumableCapacity, shared, 201, "requestPolicy"),
         (Gate::VolumeLimitScaling, driver, 201, "preventPodSchedulingIfMissing"),
         (
@@ -141,55 +135,49 @@ async fn a_gate_that_is_turned_off_drops_or_refuses_its_field() {
 }
 
 #[tokio::test]
-async fn a_gate_that_is_turned_off_ends_its_rule() {
+async fn a_gate_that_is_turned_off_ends_its_default() {
+    let all = Server::new().await;
+    let off = all.member(all.store.clone(), |config| {
+        config.gates = config.gates.with(Gate::VolumeLimitScaling, false)
+    });
+    let off = off.await;
+    let driver = json!({"metadata": {"name": "a"}, "spec": {}});
+    // It is not in managedFields either.
+    for (server, has_default) in [(&all, true), (&off, false)] {
+        let created = server.post("/apis/storage.k8s.io/v1/csidrivers?dryRun=All", &driver).await;
+        assert_eq!(created.ok().to_string().contains("preventPod"), has_default);
+    }
+}
+
+#[tokio::test]
+async fn a_retired_gate_ends_no_rule() {
     let policy = json!({"spec": {"ingress": [{"from": [{"ipBlock": {"cidr": "10.0.0.1/8"}}]}]}});
     let service = json!({"spec": {"type": "LoadBalancer", "ports": [{"port": 80}], "loadBalancerSourceRanges": ["10.0.0.1/8"]}});
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "a"});
     let autoscaler = json!({"spec": {"scaleTargetRef": target, "maxReplicas": 1}});
-    let strict = Gate::StrictIPCIDRValidation;
     let all = Server::new().await;
-    // With the gate on, the answer has this code and the text. With the gate off, it is a success
-    // without the text.
-    for (gate, path, mut object, code, text) in [
+    let server = all.member(all.store.clone(), |config| {
+        config.gates.set("StrictIPCIDRValidation=false,HPAGeneration=false").unwrap();
+    });
+    let server = server.await;
+    for (path, mut object, code, text) in [
         (
-            strict,
             "/apis/networking.k8s.io/v1/namespaces/default/networkpolicies",
             policy,
             422,
             "beyond the prefix",
         ),
-        (strict, "/api/v1/namespaces/default/services", service, 422, "beyond the prefix"),
+        ("/api/v1/namespaces/default/services", service, 422, "beyond the prefix"),
         (
-            Gate::HPAGeneration,
             "/apis/autoscaling/v2/namespaces/default/horizontalpodautoscalers",
             autoscaler,
             201,
             "generation",
         ),
-        // Not in managedFields either.
-        (
-            Gate::VolumeLimitScaling,
-            "/apis/storage.k8s.io/v1/csidrivers",
-            json!({"spec": {}}),
-            201,
-            "preventPod",
-        ),
     ] {
-        let fewer = all
-            .member(all.store.clone(), |config| config.gates = config.gates.with(gate, false))
-            .await;
         object["metadata"] = json!({"name": "a"});
-        for (server, expected) in [(&all, (code, true)), (&fewer, (201, false))] {
-            let answer = server.post(&format!("{path}?dryRun=All"), &object).await;
-            let body = answer.json().to_string();
-            assert_eq!((answer.code.as_u16(), body.contains(text)), expected, "{gate:?}: {body}");
-        }
+        let answer = server.post(&format!("{path}?dryRun=All"), &object).await;
+        let body = answer.json().to_string();
+        assert_eq!((answer.code.as_u16(), body.contains(text)), (code, true), "{body}");
     }
-    let lists = all
-        .member(all.store.clone(), |config| {
-            config.gates = config.gates.with(Gate::WatchList, false)
-        })
-        .await;
-    let streamed = "/api/v1/pods?watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&timeoutSeconds=1";
-    assert_eq!(lists.get(streamed).await.code, 422);
 }

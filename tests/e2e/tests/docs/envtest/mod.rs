@@ -270,8 +270,12 @@ async fn an_apply_fails_where_it_would_on_kube_apiserver() {
         get(&client, "/apis/example.com/v1/as").await["kind"] == "AList"
     })
     .await;
-    create(&client, "/apis/example.com/v1/as", json!({"metadata": {"name": "a"}, "old": "x"}))
-        .await;
+    create(
+        &client,
+        "/apis/example.com/v1/as",
+        json!({"apiVersion": "example.com/v1", "kind": "A", "metadata": {"name": "a"}, "old": "x"}),
+    )
+    .await;
     let refusal = "failed to convert merged object at version example.com/v1: .new: field not declared in schema";
     for (field, expected) in [("old", Value::Null), ("new", json!(refusal))] {
         let object = json!({"apiVersion": "example.com/v2", "kind": "A", "metadata": {"name": "a"}, field: "x"});

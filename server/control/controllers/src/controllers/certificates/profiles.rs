@@ -14,7 +14,7 @@ const RESERVED: [&str; 4] = ["trireme:", "trireme-peer", "kubernetes.default.svc
 pub(super) fn accepted(object: &CertificateSigningRequest) -> Result<CertificateRequest, String> {
     let request = CertificateRequest::of(object.json()).map_err(|error| error.to_string())?;
     let signer = object.spec().signer_name();
-    check_usages(object.spec().usages(), signer == KUBELET_SERVING)?;
+    check_usages(object.spec().usages(), signer)?;
     check_reserved_names(&request)?;
     if signer != CLIENT {
         check_kubelet(&request, signer == KUBELET_SERVING)?;
@@ -22,21 +22,25 @@ pub(super) fn accepted(object: &CertificateSigningRequest) -> Result<Certificate
     Ok(request)
 }
 
-fn check_usages(usages: &ListOf<KeyUsage>, is_serving: bool) -> Result<(), String> {
-    let (side, purpose) = if is_serving {
+fn check_usages(usages: &ListOf<KeyUsage>, signer: &str) -> Result<(), String> {
+    let (side, purpose) = if signer == KUBELET_SERVING {
         ("server", KeyUsage::ServerAuth)
     } else {
         ("client", KeyUsage::ClientAuth)
     };
     let allowed = [KeyUsage::DigitalSignature, KeyUsage::KeyEncipherment, purpose].map(Some);
-    match usages.iter().find(|usage| !allowed.contains(usage)) {
-        Some(other) => Err(format!(
-            "invalid usage for {side} certificate: {}",
-            other.map_or("unknown", KeyUsage::as_str)
-        )),
-        None if usages.iter().any(|usage| usage == Some(purpose)) => Ok(()),
-        None => Err(format!("missing required usage for {side} certificate: {purpose}")),
+    if let Some(other) = usages.iter().find(|usage| !allowed.contains(usage)) {
+        let other = other.map_or("unknown", KeyUsage::as_str);
+        return Err(format!("invalid usage for {side} certificate: {other}"));
     }
+
+    let of_kubelets = (signer != CLIENT).then_some(KeyUsage::DigitalSignature);
+    for required in [purpose].into_iter().chain(of_kubelets) {
+        if !usages.iter().any(|usage| usage == Some(required)) {
+            return Err(format!("missing required usage for {side} certificate: {required}"));
+        }
+    }
+    Ok(())
 }
 
 fn check_reserved_names(request: &CertificateRequest) -> Result<(), String> {
@@ -122,6 +126,24 @@ mod tests {
             (vec![ip(), uri()], true, Err("URI subjectAltNames are not allowed")),
         ] {
             assert_eq!(check_alternative_names(&names, is_serving), expected, "{names:?}");
+        }
+    }
+
+    #[test]
+    fn a_kubelets_request_needs_the_usage_digital_signature() {
+        let kubelet = "kubernetes.io/kube-apiserver-client-kubelet";
+        for (signer, usages, is_accepted) in [
+            (CLIENT, &["client auth"][..], true),
+            (CLIENT, &["digital signature"], false),
+            (kubelet, &["client auth"], false),
+            (kubelet, &["client auth", "digital signature"], true),
+            (KUBELET_SERVING, &["server auth", "key encipherment"], false),
+            (KUBELET_SERVING, &["server auth", "key encipherment", "digital signature"], true),
+            (KUBELET_SERVING, &["server auth", "client auth", "digital signature"], false),
+        ] {
+            let list = api_json::json!(usages);
+            let checked = check_usages(ListOf::of(&list), signer);
+            assert_eq!(checked.is_ok(), is_accepted, "{signer} {usages:?}");
         }
     }
 }
