@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Each Rust test in README.md's record must fail with each of its bugs.
+# Each test function in README.md's record must fail with each of its planted bugs. Their names begin with a capital.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
-rows=$(sed -nE 's/^\| \S+\.rs::(\w+). \| (.+) \|$/\1 \2/p' tests/planted/README.md | tr -d ,)
+rows=$(sed -nE 's/^\| \S+::(\w+). \| ([A-Z].+) \|$/\1 \2/p' tests/planted/README.md | tr -d ,)
 [ -n "$rows" ] || { echo "tests/planted/README.md records no test" >&2; exit 1; }
 
 code=0
