@@ -137,6 +137,23 @@ async fn a_backup_has_the_leases_at_both_ends_of_the_range() {
 }
 
 #[tokio::test]
+async fn an_etcd_snapshot_keeps_secrets_encrypted() {
+    let snapshot = filled().await;
+    let export = etcd::Export::with(&snapshot, Some(Arc::new(TestKeyring)), None);
+    let announced = export.bytes();
+    let file: Vec<u8> = export.flatten().collect();
+    assert_eq!(file.len() as u64, announced);
+    assert!(!file.windows(SECRET.len()).any(|window| window == SECRET.as_bytes()));
+
+    let restored = state(&etcd::import(&file[..], announced).unwrap()).snapshot();
+    let values = |snapshot: &Snapshot| -> Vec<_> {
+        snapshot.range(b"/registry/", None).map(|it| (it.bytes(), it.is_sealed())).collect()
+    };
+    assert_eq!(values(&restored), values(&snapshot));
+    assert_eq!(values(&restored).iter().filter(|(_, is_sealed)| *is_sealed).count(), 1);
+}
+
+#[tokio::test]
 async fn a_scan_for_metadata_visits_every_version_and_keeps_none() {
     let snapshot = filled().await;
     let exported: Vec<u8> = etcd::Export::new(&snapshot).flatten().collect();

@@ -6,26 +6,33 @@ use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use prost::Message;
 use raft_proto::etcd::mvccpb::KeyValue;
-use raft_state::{Entry, RESERVED_KEY, Snapshot};
+use raft_state::{Entry, Keyring, RESERVED_KEY, Snapshot};
 
-use super::{FINISHED_COMPACT, SCHEDULED_COMPACT, StoredLease, bucket, revision_key, users};
+use super::{
+    FINISHED_COMPACT, SCHEDULED_COMPACT, StoredLease, bucket, revision_key, sealed, users,
+};
 use crate::bbolt::write::{Entries, Writer};
 
 /// An iterator over the bytes of an etcd snapshot. Values are those that the API shows: objects as
-/// JSON with resourceVersion. Secrets are in plain text, because etcd could not decrypt them.
+/// JSON with resourceVersion.
 pub struct Export {
     file: Writer,
     digest: Option<digest::Context>,
 }
 
 impl Export {
-    /// An export of a snapshot, without history.
+    /// An export of a snapshot, without history, and with all values in plain text.
     pub fn new(snapshot: &Snapshot) -> Self {
-        Self::with_version(snapshot, None)
+        Self::with(snapshot, None, None)
     }
 
-    /// Like [`Self::new`], with a storage version. From 3.6 on, an older etcd refuses such a file.
-    pub fn with_version(snapshot: &Snapshot, version: Option<&'static str>) -> Self {
+    /// Like [`Self::new`]. The `keyring` encrypts the values that the store keeps encrypted. From
+    /// 3.6 on, an older etcd refuses a file with a storage `version`.
+    pub fn with(
+        snapshot: &Snapshot,
+        keyring: Option<Arc<dyn Keyring>>,
+        version: Option<&'static str>,
+    ) -> Self {
         let mut metadata = meta(snapshot);
         if let Some(version) = version {
             metadata.push((Bytes::from_static(b"storageVersion"), Bytes::from(version)));
@@ -49,7 +56,7 @@ impl Export {
             named(b"authRoles", Box::new(roles)),
             named(b"authUsers", Box::new(users)),
             named(b"cluster", empty()),
-            named(bucket::KEY, Box::new(Keys(live))),
+            named(bucket::KEY, Box::new(Keys { live, keyring })),
             named(bucket::LEASE, Box::new(leases(snapshot))),
             named(b"members", empty()),
             named(b"members_removed", empty()),
@@ -83,21 +90,25 @@ impl Iterator for Export {
 }
 
 /// The live entries by revision.
-struct Keys(Vec<Arc<Entry>>);
+struct Keys {
+    live: Vec<Arc<Entry>>,
+    keyring: Option<Arc<dyn Keyring>>,
+}
 
 impl Entries for Keys {
     fn count(&self) -> usize {
-        self.0.len()
+        self.live.len()
     }
 
     fn entry(&self, number: usize) -> (Bytes, Bytes) {
-        let entry = &self.0[number];
+        let entry = &self.live[number];
+        let encrypted = self.keyring.as_deref().and_then(|keyring| sealed::encode(entry, keyring));
         let value = KeyValue {
             key: entry.key_bytes(),
             create_revision: entry.create_revision.cast_signed(),
             mod_revision: entry.mod_revision.cast_signed(),
             version: entry.version.cast_signed(),
-            value: entry.bytes(),
+            value: encrypted.unwrap_or_else(|| entry.bytes()),
             lease: entry.lease,
         };
         let key = revision_key(entry.mod_revision, u64::from(entry.sub));

@@ -6,7 +6,7 @@ use prost::Message;
 use raft_proto::etcd::mvccpb::KeyValue;
 use raft_state::{Lease, Payload, RevisionKey, Scalars, VersionRecord};
 
-use super::{LiveKeys, ReadAt, StoredLease, bucket, users};
+use super::{LiveKeys, ReadAt, StoredLease, bucket, sealed, users};
 use crate::bbolt::read::{Database, is_database};
 use crate::contents::push_version;
 use crate::{Contents, Error, Keep};
@@ -104,8 +104,11 @@ fn record(value: KeyValue, has_lease: &impl Fn(i64) -> bool) -> VersionRecord {
 /// splice in. Values that a kube-apiserver wrote have no resourceVersion, and stay opaque.
 fn object(value: &KeyValue) -> Option<Payload> {
     const METADATA: &[u8] = b"\"metadata\":{";
-    if !value.key.starts_with(b"/registry/") || !value.value.starts_with(b"{") {
+    if !value.key.starts_with(b"/registry/") {
         return None;
+    }
+    if !value.value.starts_with(b"{") {
+        return sealed::decode(&value.value);
     }
 
     let metadata_at = value.value.windows(METADATA.len()).position(|window| window == METADATA)?;

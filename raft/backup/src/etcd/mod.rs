@@ -6,6 +6,7 @@ mod backend;
 mod export;
 mod import;
 mod live_keys;
+mod sealed;
 mod users;
 pub mod wal;
 

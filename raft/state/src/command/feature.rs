@@ -13,3 +13,9 @@ pub enum Feature {
     /// New tokens of ServiceAccounts name their key by Kubernetes' id.
     KubernetesKeyIds = 13,
 }
+
+impl Feature {
+    /// Snapshots in etcd's format have Secrets encrypted. The release before would restore the
+    /// ciphertext as their value.
+    pub const ENCRYPTED_ETCD_SNAPSHOTS: Self = Self::KubernetesKeyIds;
+}

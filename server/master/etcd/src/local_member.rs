@@ -1,7 +1,9 @@
 //! The interface to the local member beyond its store: metrics, leadership and membership.
 
+use std::sync::Arc;
 use std::time::Instant;
 
+use raft_state::Keyring;
 use raft_state::store::{BoxFuture, Member};
 
 use crate::Status;
@@ -19,6 +21,11 @@ pub trait LocalMember: Send + Sync + 'static {
     /// # Errors
     /// When that member does not lead by the deadline.
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>>;
+
+    /// The keys that encrypt Secrets in a snapshot, if this member has any.
+    fn snapshot_keyring(&self) -> Option<Arc<dyn Keyring>> {
+        None
+    }
 
     /// Membership changes, if this member supports them.
     fn membership(&self) -> Option<&dyn Membership> {

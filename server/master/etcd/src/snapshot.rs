@@ -29,7 +29,10 @@ impl EtcdApi {
         let header = self.header(state.revision());
         let (chunks, receive) = mpsc::channel(CHUNKS_AHEAD);
         let version = self.settings.versions_snapshots.then_some(CLUSTER_VERSION);
-        tokio::task::spawn_blocking(move || export(Export::with_version(&state, version), &chunks));
+        let keyring = self.member.snapshot_keyring();
+        tokio::task::spawn_blocking(move || {
+            export(Export::with(&state, keyring, version), &chunks);
+        });
         Ok(Box::new(SnapshotStream { header: Some(header), receive, complete: false, _room: room }))
     }
 }

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::future::LocalBoxFuture;
 use raft_node::{AdminError, ClusterStatus, Identity, Node, Revocations};
 use raft_state::store::{self, BoxFuture, MemberKind, Store, StoreStatus};
+use raft_state::{Feature, Keyring};
 use tokio::sync::watch;
 use trireme_etcd_api::metrics::MetricsPage;
 use trireme_etcd_api::{Code, EtcdApi, LocalMember, Membership, Settings, Status, VoterHealth};
@@ -34,9 +35,13 @@ const FIRST_QUORUM_WAIT: Duration = Duration::from_secs(60);
 pub type MetricsWriter = Box<dyn Fn(&mut MetricsPage) + Send + Sync>;
 
 /// etcd's API on a master. Where the Kubernetes API runs too, its objects are read-only here.
-pub(crate) fn api(memory: MemoryPools, registry_is_free: bool) -> Arc<EtcdApi> {
+pub(crate) fn api(
+    memory: MemoryPools,
+    keyring: Arc<dyn Keyring>,
+    registry_is_free: bool,
+) -> Arc<EtcdApi> {
     let read_only = if registry_is_free { None } else { Some(Bytes::from_static(b"/registry/")) };
-    EtcdMember { node: memory.node.clone(), memory, more_metrics: None }
+    EtcdMember { node: memory.node.clone(), memory, keyring: Some(keyring), more_metrics: None }
         .into_api(read_only, Settings::default())
 }
 
@@ -67,6 +72,7 @@ pub fn serve(
         let api = EtcdMember {
             node: node.clone(),
             memory: memory.clone(),
+            keyring: None,
             more_metrics: Some(more_metrics),
         }
         .into_api(None, settings);
@@ -120,6 +126,7 @@ async fn serve_once_ready(
 struct EtcdMember {
     node: Arc<Node>,
     memory: MemoryPools,
+    keyring: Option<Arc<dyn Keyring>>,
     more_metrics: Option<MetricsWriter>,
 }
 
@@ -145,6 +152,14 @@ impl EtcdMember {
 }
 
 impl LocalMember for EtcdMember {
+    fn snapshot_keyring(&self) -> Option<Arc<dyn Keyring>> {
+        if self.node.levels().allow(Feature::ENCRYPTED_ETCD_SNAPSHOTS) {
+            self.keyring.clone()
+        } else {
+            None
+        }
+    }
+
     fn write_metrics(&self, page: &mut MetricsPage) {
         let metrics = self.node.metrics();
         let raft = self.node.raft_status();

@@ -205,6 +205,37 @@ async fn snapshot_restores_from_etcd_to_trireme_and_back() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn etcdctl_saves_secrets_encrypted() -> Result<()> {
+    const MARKER: &str = "Zq7xKv9wRj4m";
+    let Some(peers) = peers() else { return Ok(()) };
+    let directory = tempfile::tempdir()?;
+    let at = |name: &str| directory.path().join(name).display().to_string();
+    let cluster = Cluster::up(1, 0)?;
+    let secret = json!({"metadata": {"name": "s"}, "data": {"password": MARKER}});
+    let created = cluster.client(0).await?.post(SECRETS, &secret).await?.success()?;
+
+    run(Command::new(&peers.etcdctl)
+        .args(["--cacert=ca.crt", "--cert=admin.crt", "--key=admin.key"])
+        .arg(format!("--endpoints=https://{}", cluster.etcd(0)))
+        .args(["snapshot", "save", &at("saved")])
+        .current_dir(cluster.dir()))?;
+    let file = std::fs::read(at("saved"))?;
+    assert!(!file.windows(MARKER.len()).any(|window| window == MARKER.as_bytes()));
+    run(Command::new(&peers.etcdutl).args(["snapshot", "status", &at("saved")]))?;
+
+    let keys = cluster.dir().join("pki").display().to_string();
+    std::fs::write(at("key"), trireme(&["recovery-key", "--tls-dir", &keys])?)?;
+    drop(cluster);
+    let refusal = trireme(&["restore", &at("saved"), "--dir", &at("locked")]).unwrap_err();
+    assert!(refusal.to_string().contains("give the recovery key"), "{refusal}");
+    let again = restored(&at("saved"), &["--recovery-key", &at("key")])?;
+    let read = again.client(0).await?.get(&format!("{SECRETS}/s")).await?.success()?;
+    assert_eq!(read["data"], secret["data"]);
+    assert_eq!(read["metadata"]["uid"], created["metadata"]["uid"]);
+    Ok(())
+}
+
 /// `etcdctl snapshot save` from a store of three, read by etcd's tools and by Trireme's.
 #[tokio::test]
 async fn etcdctl_saves_a_snapshot_of_any_member() -> Result<()> {
