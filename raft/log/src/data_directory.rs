@@ -1,10 +1,16 @@
 //! The data directory: its lock, which admits one process at a time, and durable changes to it.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::Write;
+use std::fs::{self, File, OpenOptions, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::Error;
+
+/// The permission bits of the group and of other users.
+const OTHERS: u32 = 0o077;
+/// The bit of a directory that all users share, such as `/tmp`.
+const STICKY: u32 = 0o1000;
 
 /// A data directory, locked until the value is dropped. The kernel releases the lock of a process
 /// that dies.
@@ -15,12 +21,18 @@ pub struct DataDirectory {
 }
 
 impl DataDirectory {
-    /// Creates the directory if necessary and locks it. Blocks on the disk.
+    /// Creates the directory if necessary, closes it to other users, and locks it. Blocks on the
+    /// disk.
     ///
     /// # Errors
     /// [`Error::InUse`] with the pid of the process that holds the lock.
     pub fn lock(path: &Path) -> Result<Self, Error> {
         make_directory(path)?;
+        // A volume may belong to another user, or have no modes. The store works all the same.
+        if let Err(error) = close_to_others(path) {
+            tracing::warn!(%error, "other users may read the data in {}", path.display());
+        }
+
         let name = path.join("in-use-by");
         let mut lock = OpenOptions::new()
             .read(true)
@@ -47,6 +59,17 @@ impl DataDirectory {
     pub fn path(&self) -> &Path {
         &self.path
     }
+}
+
+fn close_to_others(path: &Path) -> io::Result<()> {
+    let mode = fs::metadata(path)?.permissions().mode();
+    if mode & OTHERS == 0 {
+        return Ok(());
+    }
+    if mode & STICKY != 0 {
+        return Err(io::Error::other("it is a shared directory: use one below it"));
+    }
+    fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS))
 }
 
 /// Creates a directory with its parents, and syncs the directories above: a synced file survives a
@@ -81,4 +104,24 @@ pub(crate) fn replace(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(Error::file(&partial))?;
     fs::rename(&partial, path).map_err(Error::file(path))?;
     sync(path.parent().unwrap_or(Path::new(".")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_data_directory_is_closed_unless_all_users_share_it() {
+        let parent = tempfile::tempdir().unwrap();
+        let path = parent.path().join("data");
+        let locked_mode = || {
+            drop(DataDirectory::lock(&path).unwrap());
+            fs::metadata(&path).unwrap().permissions().mode() & 0o1777
+        };
+        assert_eq!(locked_mode(), 0o700);
+        for (before, after) in [(0o755, 0o700), (0o770, 0o700), (0o1777, 0o1777)] {
+            fs::set_permissions(&path, Permissions::from_mode(before)).unwrap();
+            assert_eq!(locked_mode(), after);
+        }
+    }
 }

@@ -101,6 +101,7 @@ pub async fn run(args: Args) -> Result<()> {
         duties: Default::default(),
         backups: None,
         given_settings: Vec::new(),
+        is_isolated: false,
         isolated: None,
     };
 

@@ -1,6 +1,7 @@
 //! Restore: makes the data directories of a new cluster that begins with the contents of a backup.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
@@ -94,6 +95,8 @@ pub fn restore_with_history(
         fs::remove_dir_all(&partial).map_err(disk)?;
     }
     fs::create_dir_all(&partial).map_err(disk)?;
+    // A file system without modes may refuse. The member warns of that when it starts.
+    let _ = fs::set_permissions(&partial, fs::Permissions::from_mode(0o700));
 
     // Its cluster and its member are set at the first start.
     let identity = Identity { cluster: String::new(), member: 0, birth };

@@ -78,7 +78,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             Step::Reencrypt => return reencrypt(&client).await,
             Step::Retire => {
                 keyring.retire()?;
-                args.confirmation.ask(key_rotation::RETIREMENT_LOSS)?;
+                args.confirmation.require(key_rotation::RETIREMENT_LOSS)?;
             }
         }
 

@@ -73,6 +73,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
         let Some(user) = args.user else {
             let config = current.with_server(&server)?;
+            trireme_process::private_output::close_to_others();
             say!("{config:#}");
             return Ok(());
         };
@@ -91,6 +92,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             "the leader did not sign the certificate: it needs ca.key in its --tls-dir",
         )??;
         let pair = CertifiedKey { cert_pem, key_pem: key.serialize_pem() };
+        trireme_process::private_output::close_to_others();
         say!("{}", kubeconfig::of_user(&user, &server, &access.ca_pem, &pair).trim_end());
         Ok(())
     })

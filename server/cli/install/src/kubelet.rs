@@ -79,6 +79,7 @@ pub async fn check(args: &Args) -> Result<Installation> {
         packages: Vec::new(),
         kept: Vec::new(),
         has_left: false,
+        saved_recovery_key: None,
         is_complete: false,
     });
     if installation.name != name {

@@ -28,6 +28,8 @@ pub const NODE_SETTINGS: &str = "/etc/trireme/node.yaml";
 pub const UPGRADE_KEY: &str = "/etc/trireme/upgrade.key";
 pub const STATE: &str = "/var/lib/trireme";
 pub const BACKUPS: &str = "/var/backups/trireme";
+/// Where `uninstall` leaves recovery keys, for root alone.
+pub const RECOVERY_KEYS: &str = "/var/lib/trireme-recovery";
 /// A link to the administrator's kubeconfig, where root has none.
 pub const ROOT_KUBECONFIG: &str = "/root/.kube/config";
 /// The master's user and group.
@@ -71,6 +73,9 @@ pub struct Installation {
     pub(crate) kept: Vec<PathBuf>,
     /// Whether `uninstall` has taken the master out of its cluster.
     pub(crate) has_left: bool,
+    /// The file in which `uninstall` has saved the recovery key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) saved_recovery_key: Option<PathBuf>,
     /// Whether it has served once.
     pub(crate) is_complete: bool,
 }
@@ -124,6 +129,11 @@ impl Installation {
     /// The node's images and volumes.
     pub fn root_dir(&self) -> PathBuf {
         path(&self.node_settings, "root-dir", "/var/lib/kubelet")
+    }
+
+    /// The node's local volumes.
+    pub fn volumes_dir(&self) -> PathBuf {
+        self.root_dir().join("local-volumes")
     }
 
     /// The node's certificates. A replaced kubelet keeps its own.

@@ -130,6 +130,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
 
         installation.is_complete = true;
         installation.has_left = false;
+        installation.saved_recovery_key = None;
         steps.save(&installation)?;
         Box::pin(backups::restore::finish(&steps, &args, &installation)).await?;
 

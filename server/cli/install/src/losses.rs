@@ -8,9 +8,12 @@ use api_kinds::time::rfc3339;
 use trireme_master::ClusterSetting;
 use trireme_operations::monitoring::report::MasterReport;
 use trireme_operations::settings::SettingsBundle;
+use trireme_process::clock::now_us;
 use trireme_process::confirmation::Confirmation;
 
 use crate::layout::Settings;
+use crate::steps::wait_until;
+use crate::{backups, master};
 
 /// The issuer and audience of tokens without a setting. Masters always accept it.
 const BUILT_IN_ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
@@ -29,16 +32,82 @@ fn reach_s(settings: &Settings) -> u64 {
     scheduled.min(limit(settings, "backup-keep-for"))
 }
 
-/// What a master with this report deletes when it gets lower limits, a line for each.
+/// What the master at this address deletes when it gets lower limits, a line for each.
+pub async fn of_master(before: &Settings, after: &Settings, api: &str) -> Vec<String> {
+    // A master that has just started needs a moment to list its backups.
+    if !of_unknown_backups(before, after).is_empty() {
+        let has_listed = async || {
+            let backups = master::report(api).await.ok().and_then(|report| report.backups);
+            let is_listing = backups.is_some_and(|it| it.is_starting && it.failing.is_empty());
+            anyhow::ensure!(!is_listing, "its backups are not listed yet");
+            Ok(())
+        };
+        // After a timeout, the amount counts as unknown.
+        let _ = wait_until(backups::confirmation::LIMIT, has_listed).await;
+    }
+    let report = master::report(api).await.ok();
+    of_data(before, after, report.as_ref(), now_us().unsigned_abs() / 1_000_000)
+}
+
+/// Without the master's report, every lower limit may delete something.
 pub fn of_data(
     before: &Settings,
     after: &Settings,
-    master: &MasterReport,
+    master: Option<&MasterReport>,
     now_s: u64,
 ) -> Vec<String> {
-    let mut losses = of_history(before, after, master, now_s);
-    losses.extend(of_backups(before, after, master, now_s));
+    // A master reports no size until it has measured a history with a change in it.
+    let mut losses = match master.filter(|master| master.history_bytes > 0) {
+        Some(master) => of_history(before, after, master, now_s),
+        None => of_unknown_history(before, after),
+    };
+
+    // Backups at another location stay where they are.
+    let location = |settings| list(settings, "backup-to").concat().trim_end_matches('/').to_owned();
+    if location(before) == location(after) {
+        let is_starting =
+            |master: &&MasterReport| master.backups.as_ref().is_some_and(|it| it.is_starting);
+        losses.extend(match master.filter(|master| !is_starting(master)) {
+            Some(master) => of_backups(before, after, master, now_s),
+            None => of_unknown_backups(before, after),
+        });
+    }
     losses
+}
+
+fn of_unknown_history(before: &Settings, after: &Settings) -> Vec<String> {
+    if limit(before, "history-keep") == 0 {
+        return Vec::new();
+    }
+    let lower = ["history-bytes", "history-keep"]
+        .into_iter()
+        .filter(|key| limit(after, key) < limit(before, key));
+    let mut losses =
+        Vec::from_iter(lower.map(|key| format!("{key}: an unknown amount of the history")));
+    losses.extend(of_exclusions(before, after));
+    losses
+}
+
+fn of_exclusions(before: &Settings, after: &Settings) -> Vec<String> {
+    let excluded = list(before, "history-exclude");
+    let added = list(after, "history-exclude").into_iter().filter(|it| !excluded.contains(it));
+    added.map(|resource| format!("history-exclude: the whole history of {resource}")).collect()
+}
+
+fn of_unknown_backups(before: &Settings, after: &Settings) -> Vec<String> {
+    let is_lower = |key: &str| limit(after, key) < limit(before, key);
+    // A size of 0 only stops the continuous backup.
+    let cuts_size =
+        is_lower("backup-continuous-size") && limit(after, "backup-continuous-size") > 0;
+    if is_lower("backup-keep")
+        || is_lower("backup-keep-for")
+        || cuts_size
+        || reach_s(after) < reach_s(before)
+    {
+        vec!["an unknown amount of the backups".to_owned()]
+    } else {
+        Vec::new()
+    }
 }
 
 /// The new limit, if it is lower than both the old one and the `present` amount.
@@ -64,21 +133,14 @@ fn of_history(
     }
 
     // The age is rounded down.
-    if history_bytes > 0
-        && let Some(keep_s) = cuts("history-keep", master.history_age_s + 1)
-    {
+    if let Some(keep_s) = cuts("history-keep", master.history_age_s + 1) {
         let from = date(now_s.saturating_sub(master.history_age_s));
         let to = date(now_s.saturating_sub(keep_s));
         let keep = Duration::from_secs(keep_s);
         losses.push(format!("history-keep of {keep:?}: the history from {from} to {to}"));
     }
 
-    let excluded = list(before, "history-exclude");
-    for resource in list(after, "history-exclude") {
-        if history_bytes > 0 && !excluded.contains(&resource) {
-            losses.push(format!("history-exclude: the whole history of {resource}"));
-        }
-    }
+    losses.extend(of_exclusions(before, after));
     losses
 }
 
@@ -92,12 +154,6 @@ fn of_backups(
     let mut losses = Vec::new();
 
     let Some(backups) = &master.backups else { return losses };
-    // Backups at another location stay where they are.
-    let location = |settings| list(settings, "backup-to").concat().trim_end_matches('/').to_owned();
-    if location(before) != location(after) {
-        return losses;
-    }
-
     let name = &master.name;
     let kept = backups.kept as u64;
     if let Some(count) = cuts("backup-keep", kept) {
@@ -217,7 +273,7 @@ pub fn confirm(
         "Taking this change back would not restore what it loses:\n  {}",
         losses.join("\n  ")
     );
-    if is_dry_run {
+    if is_dry_run || confirmation.is_given() {
         trireme_process::say!("{text}");
         return Ok(());
     }
@@ -247,9 +303,9 @@ mod tests {
 
         for (before, after, expected) in [
             ("", "", &[][..]),
-            ("", "history-bytes=4", &["4 MiB of the history's 5 MiB"]),
+            ("", "history-bytes=1Mi", &["4 MiB of the history's 5 MiB"]),
             ("", "history-bytes=1Gi", &[]),
-            ("history-bytes=4", "history-bytes=5", &[]),
+            ("history-bytes=1Mi", "history-bytes=2Mi", &[]),
             ("", "history-keep=0s", &["the history from 1970-04-08"]),
             ("", "history-keep=4d", &[]),
             ("history-keep=1d", "", &[]),
@@ -265,10 +321,31 @@ mod tests {
             ("", "backup-continuous-size=100Mi", &["200 MiB of the 300 MiB"]),
             ("", "backup-continuous-size=0", &[]),
         ] {
-            let found = of_data(&settings(before), &settings(after), &master, NOW_S);
+            let found = of_data(&settings(before), &settings(after), Some(&master), NOW_S);
             let is_as_expected = found.len() == expected.len()
                 && found.iter().zip(expected).all(|(line, part)| line.contains(part));
             assert!(is_as_expected, "{before} to {after}: {found:?}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_amount_is_a_loss() {
+        let starting = json!({"name": "m1", "backups": {"isStarting": true}});
+        let starting: MasterReport = api_json::from_value(starting).unwrap();
+        for master in [None, Some(&starting)] {
+            for (before, after, count) in [
+                ("", "history-bytes=0", 1),
+                ("", "history-keep=1h history-exclude=pods", 2),
+                ("", "history-keep=30d backup-keep=1000", 0),
+                ("history-keep=0s", "history-keep=0s history-bytes=1Mi", 0),
+                ("", "backup-keep=2", 1),
+                ("", "backup-every=1m", 1),
+                ("", "backup-continuous-size=0", 0),
+                ("", "backup-keep=2 backup-to=/other", 0),
+            ] {
+                let found = of_data(&settings(before), &settings(after), master, 0);
+                assert_eq!(found.len(), count, "{before} to {after}: {found:?}");
+            }
         }
     }
 

@@ -67,10 +67,12 @@ pub async fn check(args: &Args, changes_cluster: bool) -> Result<Installation> {
             earlier.directories().contains(directory) && !earlier.kept.contains(directory)
         })
     };
+    // The volumes that `uninstall` has left do not make their parent another program's.
+    let volumes = installation.volumes_dir();
     installation.kept = installation
         .directories()
         .into_iter()
-        .filter(|directory| has_content(directory) && !is_own(directory))
+        .filter(|directory| content(directory).any(|path| path != volumes) && !is_own(directory))
         .collect();
 
     check_machine(args, &installation, earlier.is_none(), &mut errors).await;
@@ -112,6 +114,7 @@ fn choose(args: &Args) -> Result<Installation> {
         packages: Vec::new(),
         kept: Vec::new(),
         has_left: false,
+        saved_recovery_key: None,
         is_complete: false,
     })
 }
@@ -239,11 +242,13 @@ fn check_outside_ranges(args: &Args, address: &IpAddr, errors: &mut ConfigErrors
 }
 
 pub fn has_content(directory: &Path) -> bool {
-    std::fs::read_dir(directory)
-        .into_iter()
-        .flatten()
-        .flatten()
-        .any(|entry| entry.file_name() != "lost+found")
+    content(directory).next().is_some()
+}
+
+/// The paths in a directory, without the file system's own.
+pub fn content(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name() != "lost+found").map(|entry| entry.path())
 }
 
 async fn check_machine(

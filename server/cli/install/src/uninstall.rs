@@ -1,5 +1,5 @@
 //! `trireme uninstall`: the machine leaves its cluster, and all that `trireme install` has made is
-//! removed, except backups.
+//! removed, except backups, volumes and the recovery key.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -10,11 +10,12 @@ use api_json::json;
 use api_schema::yaml::{self, PlainScalars};
 use futures::future::LocalBoxFuture;
 use trireme_pki::kubeconfig;
+use trireme_process::clock::now_us;
 use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
 use crate::layout::{
-    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, RECORD,
+    BACKUPS, BINARY, ETC, Installation, KUBECTL_PLUGIN, LIB, NODE_SETTINGS, RECORD, RECOVERY_KEYS,
     ROOT_KUBECONFIG, SERVER_SETTINGS, TLS, UPGRADE_KEY, USER,
 };
 use crate::steps::{Steps, output, own_program, require_root};
@@ -30,6 +31,12 @@ pub struct Args {
     /// Backups always stay.
     #[arg(long)]
     keep_data: bool,
+    /// Delete the node's local volumes too.
+    #[arg(long, conflicts_with = "keep_data")]
+    delete_volumes: bool,
+    /// Keep no copy of the recovery key. Without one, the backups' Secrets and CA are lost.
+    #[arg(long, conflicts_with = "keep_data")]
+    delete_recovery_key: bool,
     /// Continue even if the master cannot leave its cluster, or containers cannot be removed.
     #[arg(long)]
     force: bool,
@@ -47,9 +54,10 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         let mut installation = Installation::read()?
             .context("`trireme install` has installed nothing on this machine")?;
         if !args.dry_run && !args.keep_data {
-            args.confirmation.ask(&describe_loss(&installation))?;
+            args.confirmation.require(&describe_loss(&installation, &args))?;
         }
         let steps = Steps::new(args.dry_run);
+        let recovery_key = read_recovery_key(&installation, &args)?;
 
         // Leaving comes first, because the cluster may refuse: without this master's data it could
         // lose its quorum.
@@ -69,6 +77,11 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
             steps.save(&installation)?;
         }
 
+        if let Some(key) = recovery_key {
+            installation.saved_recovery_key = Some(save_recovery_key(&steps, &key)?);
+            steps.save(&installation)?;
+        }
+
         stop_units(&steps, &args)?;
         match runtime::remove_packages(&steps, &installation) {
             Ok(()) => installation.packages.clear(),
@@ -85,8 +98,17 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         {
             steps.run(&["/usr/sbin/userdel", USER])?;
         }
+        if args.delete_volumes {
+            for volume in volumes(&installation) {
+                remove(&steps, &volume)?;
+            }
+        }
+        let kept_volumes = fs::canonicalize(installation.volumes_dir())
+            .ok()
+            .filter(|directory| installation.is_node && preflight::has_content(directory));
+        let kept = Vec::from_iter(backups.iter().chain(&kept_volumes).cloned());
         for path in paths(&installation, args.keep_data) {
-            remove_except(&steps, &path, &backups)?;
+            remove_except(&steps, &path, &kept)?;
         }
         if !args.dry_run {
             // This removes the directory only if it is empty.
@@ -94,9 +116,47 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
         }
         steps.run(&["systemctl", "daemon-reload"])?;
 
+        if let Some(directory) = kept_volumes
+            && !(args.dry_run && args.delete_volumes)
+        {
+            say!("The volumes in {} stay.", directory.display());
+        }
         print_what_stays(&installation, &backups, args.keep_data);
         Ok(())
     })
+}
+
+/// The recovery key, if it has yet to be saved. It is read first, while the KMS can be reached.
+fn read_recovery_key(installation: &Installation, args: &Args) -> Result<Option<String>> {
+    if args.keep_data
+        || args.delete_recovery_key
+        || installation.saved_recovery_key.is_some()
+        || !Path::new(TLS).join("secrets.key").exists()
+    {
+        return Ok(None);
+    }
+    let key = output(&[&own_program(), "snapshot", "recovery-key"]).context(
+        "nothing was changed, because the recovery key cannot be read (--delete-recovery-key goes on without it)",
+    )?;
+    Ok(Some(key))
+}
+
+/// Saves the key under a new name, beside those of earlier installations. Returns its path.
+fn save_recovery_key(steps: &Steps, key: &str) -> Result<PathBuf> {
+    let path = Path::new(RECOVERY_KEYS).join(format!("recovery-{}.key", now_us()));
+    steps.write(&path, key.as_bytes(), 0o600)?;
+    Ok(path)
+}
+
+/// The directories of the node's local volumes.
+fn volumes(installation: &Installation) -> Vec<PathBuf> {
+    let is_volume = |path: &PathBuf| {
+        path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"pvc-"))
+    };
+    if !installation.is_node {
+        return Vec::new();
+    }
+    preflight::content(&installation.volumes_dir()).filter(is_volume).collect()
 }
 
 /// With `--force`, prints the error of a step instead of returning it.
@@ -137,6 +197,12 @@ fn print_what_stays(installation: &Installation, backups: &[PathBuf], keeps_data
             directory.display()
         );
     }
+    if let Some(path) = &installation.saved_recovery_key {
+        say!(
+            "The recovery key stays in {}. It opens the backups and holds the CA's key: delete it before the machine changes hands.",
+            path.display()
+        );
+    }
     if keeps_data {
         return;
     }
@@ -154,28 +220,40 @@ fn print_what_stays(installation: &Installation, backups: &[PathBuf], keeps_data
 }
 
 /// What is about to be deleted and cannot be made again.
-fn describe_loss(installation: &Installation) -> String {
-    let volumes =
-        fs::read_dir(installation.root_dir().join("local-volumes")).into_iter().flatten().flatten();
-    let others = [
+fn describe_loss(installation: &Installation, args: &Args) -> String {
+    let mut losses = vec![
         (installation.data_dir(), "the cluster's objects, unless another master has them"),
-        (TLS.into(), "the CA, and the key that decrypts Secrets, also in backups"),
-        (UPGRADE_KEY.into(), "the key for `trireme upgrade`, which other masters do not have"),
         (ETC.into(), "settings and manifests"),
     ];
+    if args.delete_recovery_key {
+        losses.extend([
+            (TLS.into(), "the CA, and the key that decrypts Secrets, also in backups"),
+            (UPGRADE_KEY.into(), "the key for `trireme upgrade`, which other masters do not have"),
+        ]);
+    }
     let deleted = paths(installation, false);
+    losses.retain(|(path, _)| {
+        path.exists() && deleted.iter().any(|directory| path.starts_with(directory))
+    });
+    if args.delete_volumes {
+        losses.extend(volumes(installation).into_iter().map(|path| (path, "a volume's data")));
+    }
 
     let mut text =
         format!("This stops the pods of {}, and permanently deletes:\n", installation.name);
-    for (path, what) in volumes.map(|volume| (volume.path(), "a volume's data")).chain(others) {
-        if path.exists() && deleted.iter().any(|directory| path.starts_with(directory)) {
-            text.push_str(&format!("  {}: {what}\n", path.display()));
-        }
+    for (path, what) in losses {
+        text.push_str(&format!("  {}: {what}\n", path.display()));
     }
-    if installation.is_master {
-        text.push_str("Backups stay. To restore them you need the output of `trireme snapshot recovery-key`.\n");
+    text.push_str("--keep-data keeps all of these.");
+    if installation.is_node && !args.delete_volumes {
+        text.push_str(&format!("\nVolumes stay in {}.", installation.volumes_dir().display()));
     }
-    text + "--keep-data keeps all of these."
+    if installation.is_master && args.delete_recovery_key {
+        text.push_str("\nBackups stay. To restore them you need the output of `trireme snapshot recovery-key`.");
+    } else if installation.is_master {
+        text.push_str(&format!("\nBackups stay, and the recovery key goes to {RECOVERY_KEYS}."));
+    }
+    text
 }
 
 /// Removes all pods of the node's runtime, and what the agent has made of the machine's network.
@@ -308,10 +386,29 @@ fn remove_except(steps: &Steps, path: &Path, kept: &[PathBuf]) -> Result<()> {
     match fs::canonicalize(path) {
         Ok(real) if kept.contains(&real) => Ok(()),
         Ok(real) if kept.iter().any(|directory| directory.starts_with(&real)) => {
+            if !steps.is_dry_run {
+                unmount_within(&real, kept)?;
+            }
             fs::read_dir(path)?.try_for_each(|entry| remove_except(steps, &entry?.path(), kept))
         }
         _ => remove(steps, path),
     }
+}
+
+/// Detaches the mounts within a real path, except those that hold a part of a `kept` directory.
+fn unmount_within(directory: &Path, kept: &[PathBuf]) -> Result<()> {
+    let mounts = fs::read_to_string("/proc/self/mounts")?;
+    let points = mounts
+        .lines()
+        .rev()
+        .filter_map(|line| Some(PathBuf::from(line.split(' ').nth(1)?.replace("\\040", " "))));
+    for point in points.filter(|point| point.starts_with(directory) && point != directory) {
+        if !kept.iter().any(|kept| kept.starts_with(&point) || point.starts_with(kept)) {
+            let unmounted = rustix::mount::unmount(&point, rustix::mount::UnmountFlags::DETACH);
+            unmounted.with_context(|| format!("unmounting {}", point.display()))?;
+        }
+    }
+    Ok(())
 }
 
 /// Empties [`ETC`]. The files from which a killed command resumes go last: the installation's
@@ -343,17 +440,7 @@ pub(crate) fn remove(steps: &Steps, path: &Path) -> Result<()> {
         return fs::remove_file(path).with_context(|| format!("removing {}", path.display()));
     }
 
-    let real = fs::canonicalize(path)?;
-    let mounts = fs::read_to_string("/proc/self/mounts")?;
-    let points = mounts
-        .lines()
-        .rev()
-        .filter_map(|line| Some(PathBuf::from(line.split(' ').nth(1)?.replace("\\040", " "))));
-    for point in points.filter(|point| point.starts_with(&real) && *point != real) {
-        let unmounted = rustix::mount::unmount(&point, rustix::mount::UnmountFlags::DETACH);
-        unmounted.with_context(|| format!("unmounting {}", point.display()))?;
-    }
-
+    unmount_within(&fs::canonicalize(path)?, &[])?;
     if path == Path::new(ETC) {
         empty_etc().with_context(|| format!("removing {ETC}"))?;
     }

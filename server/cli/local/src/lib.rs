@@ -148,7 +148,8 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 members::replace(&mut Layout::open(&args.dir)?, &name).await
             }
             Command::Recover { name, confirmation } => {
-                confirmation.ask(&format!("This deletes the data of all masters but {name}."))?;
+                confirmation
+                    .require(&format!("This deletes the data of all masters but {name}."))?;
                 members::recover(&mut Layout::open(&args.dir)?, &name).await
             }
             Command::Down => down(&args.dir).await,
@@ -191,8 +192,9 @@ async fn reset(dir: &Path, confirmation: Confirmation) -> Result<()> {
         let is_cluster = Layout::open(dir).is_ok()
             || ["pki/ca.key", "admin.key"].iter().all(|file| dir.join(file).exists());
         ensure!(is_cluster, "{shown} holds no local cluster, so it was not deleted");
-        confirmation
-            .ask(&format!("This deletes {shown}, with the cluster's objects, keys and volumes."))?;
+        confirmation.require(&format!(
+            "This deletes {shown}, with the cluster's objects, keys and volumes."
+        ))?;
 
         down(dir).await?;
         std::fs::remove_dir_all(dir).with_context(|| format!("removing {shown}"))?;

@@ -10,6 +10,7 @@ pub mod heap;
 pub mod log_filter;
 pub mod memory_limit;
 pub mod open_files;
+pub mod private_output;
 pub mod shutdown;
 pub mod size_flag;
 pub mod systemd;

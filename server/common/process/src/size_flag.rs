@@ -16,9 +16,29 @@ pub fn bytes(text: &str) -> Result<u64, &'static str> {
     text.parse().ok().or_else(|| Quantity::parse(text)?.value().try_into().ok()).ok_or(EXPECTED)
 }
 
+/// Parses a limit on data that is kept: 0, or at least 1Mi. Less is a mistake, such as a missing
+/// unit.
+///
+/// # Errors
+/// Those of [`bytes`], and when the size is too small.
+pub fn limit(text: &str) -> Result<u64, &'static str> {
+    let bytes = bytes(text)?;
+    if bytes == 0 || bytes >= 1 << 20 {
+        Ok(bytes)
+    } else {
+        Err("expected a size of at least 1Mi, or 0")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_limit_without_its_unit_is_refused() {
+        assert_eq!([limit("0"), limit("1Mi")], [Ok(0), Ok(1 << 20)]);
+        assert!(limit("4").is_err() && limit("1023Ki").is_err());
+    }
 
     #[test]
     fn sizes_are_quantities() {

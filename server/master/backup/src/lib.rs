@@ -79,7 +79,7 @@ pub struct Args {
     backup_keep_for: Option<Duration>,
     /// Space for the continuous backup, which saves every change within seconds: 512Mi, 8Gi. 0
     /// turns it off. [scope: cluster]
-    #[arg(long, value_name = "SIZE", env = "TRIREME_BACKUP_CONTINUOUS_SIZE", default_value = "2Gi", value_parser = size_bytes)]
+    #[arg(long, value_name = "SIZE", env = "TRIREME_BACKUP_CONTINUOUS_SIZE", default_value = "2Gi", value_parser = trireme_process::size_flag::limit)]
     backup_continuous_size: u64,
     /// Include secrets.key, encrypted with the passphrase in this file's first line. Otherwise keep
     /// a copy of it for restores. [scope: cluster]
@@ -90,16 +90,6 @@ pub struct Args {
     backup_history: bool,
     #[command(flatten)]
     s3: S3Args,
-}
-
-fn size_bytes(text: &str) -> Result<u64, &'static str> {
-    let bytes = trireme_process::size_flag::bytes(text)?;
-    // Less is a mistake, such as a missing unit.
-    if bytes == 0 || bytes >= 1 << 20 {
-        Ok(bytes)
-    } else {
-        Err("expected a size of at least 1Mi, or 0")
-    }
 }
 
 impl Args {

@@ -38,8 +38,9 @@ pub struct Options {
     pub backups: Option<(trireme_backup::BackupPlan, String)>,
     /// The cluster's settings as text, for the comparison and for masters that join.
     pub given_settings: Vec<GivenSetting>,
-    /// Set for the master of a copy: its API dials nothing, and it sends a handle here before its
-    /// controllers start.
+    /// Set for the master of a copy: its API dials nothing, and skips admission webhooks.
+    pub is_isolated: bool,
+    /// Where the master of a copy sends a handle, before its controllers start.
     pub isolated: Option<oneshot::Sender<Isolated>>,
 }
 

@@ -75,6 +75,7 @@ pub(super) async fn prepare(args: Args) -> Result<Options> {
         duties: args.duties,
         backups,
         given_settings: args.given.0,
+        is_isolated: args.isolated,
         isolated: None,
     })
 }

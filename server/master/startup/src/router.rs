@@ -52,7 +52,7 @@ pub(super) struct Master {
     pub(super) virtual_address: Option<SocketAddr>,
     pub(super) given_settings: Vec<GivenSetting>,
     pub(super) mode: Mode,
-    /// Whether the API has no network: see [`crate::Options::isolated`].
+    /// Whether the API has no network: see [`crate::Options::is_isolated`].
     pub(super) is_isolated: bool,
 }
 
@@ -220,13 +220,21 @@ fn kubernetes_api(
     let ca_pem = master.credentials.ca_pem.clone();
     let defaults = api_rest::Config::new(keyring.clone(), tokens, ca_pem);
 
+    let mut chain = admission.chain.clone();
+    if master.is_isolated {
+        for name in ["ImagePolicyWebhook", "MutatingAdmissionWebhook", "ValidatingAdmissionWebhook"]
+        {
+            chain = chain.without(name);
+        }
+    }
+
     let ca = master.active_ca.subscribe();
     let keyring = keyring.clone();
     let config = api_rest::Config {
         ca_pem: Arc::new(move || ca.borrow().ca_pem.clone()),
         is_kms_healthy: Arc::new(move || keyring.kms_health().map(|health| health.is_ok())),
         issuer: options.issuer.clone(),
-        admission: admission.chain.clone(),
+        admission: chain,
         admission_settings: admission.settings.clone(),
         gates: features.gates,
         runtime_config: features.runtime_config.clone(),

@@ -73,7 +73,7 @@ pub(super) async fn serve(
         virtual_address: duties.virtual_address.map(|ip| SocketAddr::from((ip, api_port))),
         given_settings: options.given_settings,
         mode: options.mode,
-        is_isolated: options.isolated.is_some(),
+        is_isolated: options.is_isolated,
     };
     let mut api = router::build(&master, access.options, kubernetes)?;
     let kubernetes_api = api.manager.as_ref().map(|manager| manager.api.clone());
@@ -210,7 +210,8 @@ fn start_servers(
     serve_api(ports.api, tls);
 
     if let Some(port) = ports.etcd {
-        let etcd = etcd_member::api(api.memory.clone(), master.mode == Mode::StoreOnly);
+        let keyring = master.keyring.clone();
+        let etcd = etcd_member::api(api.memory.clone(), keyring, master.mode == Mode::StoreOnly);
         tasks
             .spawn_server(|stop| port.serve(etcd, node.revocations().clone(), ports.tracing, stop));
     }

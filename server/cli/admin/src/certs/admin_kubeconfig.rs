@@ -42,6 +42,7 @@ impl Args {
             }
         }
 
+        trireme_process::private_output::close_to_others();
         say!("{}", config.trim_end());
         Ok(())
     }

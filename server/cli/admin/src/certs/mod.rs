@@ -149,7 +149,7 @@ impl Client {
         let [_, key] = key_files(&stem);
         if key.exists() {
             self.confirmation
-                .ask(&format!("This replaces {} and its certificate.", key.display()))?;
+                .require(&format!("This replaces {} and its certificate.", key.display()))?;
             say!("replacing {}", key.display());
         }
 

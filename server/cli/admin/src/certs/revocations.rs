@@ -57,7 +57,7 @@ impl Revoke {
             .collect();
         let warning = if locks_out { format!("\n{LOCKOUT}") } else { String::new() };
         confirmation
-            .ask(&format!("This revokes {}, and cannot be undone.{warning}", all.join(", ")))?;
+            .require(&format!("This revokes {}, and cannot be undone.{warning}", all.join(", ")))?;
 
         let request = v1::RevokeRequest { serials: serials.clone(), users: users.clone() };
         let note = access.client(DEADLINE)?.revoke(request).await.context("revoking")?;

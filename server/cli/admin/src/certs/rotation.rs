@@ -62,7 +62,7 @@ pub async fn retire(args: &Args, confirmation: Confirmation) -> Result<()> {
     let (rotation, ca) = Rotation::begin(args).await?;
     ensure!(ca.has_predecessor() && !ca.has_successor(), "finish `trireme certs rotate-ca` first");
     if ca.trusts_predecessor() {
-        confirmation.ask(
+        confirmation.require(
             "All kubeconfigs and client certificates from before the rotation will stop working.",
         )?;
         rotation.reach(&ca, "have certificates of the new CA").await?;

@@ -10,13 +10,14 @@ use api_kube::{Options, Routing};
 use api_kubeconfig::Kubeconfig;
 use api_schema::parse::yaml;
 use trireme_local::Layout;
+use trireme_pki::certificates::share_a_ca;
 use trireme_pki::kubeconfig::INSTALLED;
 use trireme_pki::{CertifiedKey, read_file};
 
 use crate::kubeconfig::{self, HEADING, KubeContext, KubeconfigArgs, grpc_client};
 
 /// How long a call may take: longer than an election with its retries.
-const DEADLINE: Duration = Duration::from_secs(30);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The flags that select a cluster and an administrator's certificate.
 #[derive(Clone, Debug, clap::Args)]
@@ -40,20 +41,44 @@ impl ClusterAccess {
         grpc_client(self.kubernetes()?, deadline)
     }
 
-    /// The client of `snapshot save`. Backup jobs rely on this machine's cluster taking precedence
-    /// over `KUBECONFIG`.
-    pub fn backup_client(&self) -> Result<Client> {
+    /// The access of `snapshot save`. Backup jobs rely on this machine's cluster being the default,
+    /// with its administrator's certificate, while all other commands follow `KUBECONFIG`. Where
+    /// the two differ, a flag must decide.
+    pub fn for_backup(&self) -> Result<Options> {
+        if self.common.selects_kubeconfig() {
+            return self.kubernetes();
+        }
+
         let dir = self.local_dir();
-        let options = if self.common.selects_kubeconfig() {
-            self.kubernetes()
-        } else if self.common.servers.is_empty() && !dir.exists() && Path::new(INSTALLED).exists() {
-            self.with_kubeconfig(Path::new(INSTALLED))
+        let is_installed = !dir.exists() && Path::new(INSTALLED).exists();
+        let (own, flag) = if is_installed && self.common.servers.is_empty() && self.dir.is_none() {
+            (self.with_kubeconfig(Path::new(INSTALLED))?, format!("--kubeconfig {INSTALLED}"))
         } else if dir.exists() || self.named_dir().is_some() {
-            self.with_certificates()
+            (self.with_certificates()?, format!("--dir {}", dir.display()))
         } else {
-            self.kubernetes()
+            return self.kubernetes();
         };
-        grpc_client(options?, DEADLINE)
+
+        let is_chosen = self.dir.is_some() || self.ca.is_some();
+        ensure!(
+            is_chosen || !self.environment_names_another_cluster(&own.ca_pem),
+            "KUBECONFIG names another cluster than the one on this machine, so nothing was saved. Give \
+             --kubeconfig \"$KUBECONFIG\" for the former, or {flag} for the latter"
+        );
+        Ok(own)
+    }
+
+    /// Whether `KUBECONFIG` has files, and they do not show a cluster with this CA.
+    fn environment_names_another_cluster(&self, ca_pem: &str) -> bool {
+        let Some(list) = self.common.named() else { return false };
+        if !std::env::split_paths(&list).any(|file| file.exists()) {
+            return false;
+        }
+        let read = || {
+            let current = KubeContext::read(Path::new(&list), None)?;
+            anyhow::Ok(current.certificate_authority()?.pem()?)
+        };
+        !read().is_ok_and(|named| share_a_ca(&named, ca_pem))
     }
 
     /// The access to Kubernetes' API that the flags describe.

@@ -39,6 +39,7 @@ pub async fn run(access: Options, output: Output, ttl_s: u32) -> Result<()> {
         "masters": masters,
         "command": command,
     });
+    trireme_process::private_output::close_to_others();
     let is_printed = output.value(&value);
     if !is_printed {
         say!("On each new machine, as root, until {expiration}:\n");

@@ -117,7 +117,7 @@ pub fn run(args: Args) -> LocalBoxFuture<'static, Result<()>> {
                 print::changed(output, &member, "does not vote any more", &note)
             }
             Command::Remove { member, confirmation } => {
-                confirmation.ask(&format!(
+                confirmation.require(&format!(
                     "This stops the master {member} and revokes its certificates. Rejoining requires a token."
                 ))?;
                 let note =
@@ -147,5 +147,6 @@ async fn add(
 ) -> Result<()> {
     let request = v1::CreateTokenRequest { ttl_s, replica, name: name.clone().unwrap_or_default() };
     let token = client.create_token(request).await.context("creating a token")?;
+    trireme_process::private_output::close_to_others();
     print::token(output, &token, name.as_deref().unwrap_or("<name>"), replica)
 }

@@ -22,8 +22,8 @@ pub async fn run(
         && node.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte));
     ensure!(is_name && !node.starts_with('.'), "{node:?} is not a valid Node name");
     let client = Client::new(access)?;
-    if confirmation.is_interactive() {
-        confirmation.ask(&describe_loss(&client, node).await?)?;
+    if !confirmation.is_given() {
+        confirmation.require(&describe_loss(&client, node).await?)?;
     }
 
     // The revocation comes first, or the agent would register its Node again.

@@ -1,12 +1,11 @@
 //! `trireme snapshot fetch`: downloads a backup from a store.
 
-use std::fs::{self, File};
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use anyhow::{Context, Result, bail};
 use raft_backup::Keep;
-use trireme_backup::{BackupTarget, ChunkReader, PacedFile, S3Args, location};
+use trireme_backup::{BackupTarget, ChunkReader, S3Args, location};
 use trireme_process::say;
 
 use super::file::{self, BackupSummary, blocking, summary_json};
@@ -65,8 +64,7 @@ fn write_checked(from: ChunkReader, partial: &Path, file: &Path) -> Result<Backu
 }
 
 fn write(path: &Path, mut from: ChunkReader) -> Result<()> {
-    let mut file =
-        PacedFile::new(File::create(path).with_context(|| format!("writing {}", path.display()))?);
+    let mut file = file::create(path)?;
     io::copy(&mut from, &mut file).with_context(|| format!("writing {}", path.display()))?;
     file.finish()?;
     Ok(())

@@ -1,8 +1,9 @@
-//! Reads and checks backups of both formats, Trireme's and etcd's.
+//! Creates, reads and checks backups of both formats, Trireme's and etcd's.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
@@ -11,7 +12,7 @@ use bytes::Bytes;
 use raft_backup::{Contents, Error, Keep, Reader, WrappedKeys, etcd};
 use raft_state::{Payload, VersionRecord};
 use serde::Serialize;
-use trireme_backup::{BackupTarget, ChunkReader, S3Args, location};
+use trireme_backup::{BackupTarget, ChunkReader, PacedFile, S3Args, location};
 
 /// The buffer for reading a backup in Trireme's format: large, so that reads are few.
 const READ_BUFFER_BYTES: usize = 1 << 20;
@@ -76,6 +77,14 @@ pub(super) fn summary_json(path: &Path, summary: &BackupSummary) -> Result<Value
     let mut value = api_json::to_value(summary)?;
     value["file"] = path.display().to_string().into();
     Ok(value)
+}
+
+/// Creates the file of a backup, which only its owner may read. It replaces what has that name.
+pub(super) fn create(path: &Path) -> Result<PacedFile> {
+    // Root saves into the master's directory, and must not follow a link in it.
+    let _ = fs::remove_file(path);
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    file.map(PacedFile::new).with_context(|| format!("writing {}", path.display()))
 }
 
 /// Runs a function on a blocking thread.

@@ -42,6 +42,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         );
     }
 
+    trireme_process::private_output::close_to_others();
     // Not `say!`: a full disk must be an error.
     let text = format!("{:#}\n", api_json::to_value(&key)?);
     std::io::Write::write_all(&mut std::io::stdout(), text.as_bytes())

@@ -1,24 +1,24 @@
 //! `trireme snapshot save`: takes a backup of a running cluster.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use api_client::{Backup, Client, v1};
 use raft_backup::Keep;
-use trireme_backup::PacedFile;
 use trireme_pki::keyring::passphrase;
 use trireme_process::say;
 
 use super::file::{self, summary_json};
-use crate::cluster::access::ClusterAccess;
+use crate::cluster::access::{ClusterAccess, DEADLINE};
+use crate::kubeconfig::grpc_client;
 use crate::output::Output;
 
 /// How often a backup that breaks off is taken again: often enough for the masters of a cluster
 /// that restart one by one.
 const ATTEMPTS: usize = 3;
-const KUBECONFIG_HELP: &str = "Kubeconfig file. [default: the local or installed cluster, else $KUBECONFIG, else ~/.kube/config]";
+const KUBECONFIG_HELP: &str = "Kubeconfig file. [default: the local or installed cluster, else $KUBECONFIG, else ~/.kube/config; required if $KUBECONFIG names another cluster]";
 
 /// `trireme snapshot save`
 #[derive(Debug, clap::Args)]
@@ -65,7 +65,9 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         history: args.history,
     };
 
-    let client = args.access.backup_client()?;
+    let access = args.access.for_backup()?;
+    let servers = access.endpoints.clone();
+    let client = grpc_client(access, DEADLINE)?;
     let partial = PathBuf::from(format!("{}.partial", args.file.display()));
     let bytes = download(&client, &request, &partial).await?;
 
@@ -81,14 +83,17 @@ pub(super) async fn run(args: Args, output: Output) -> Result<()> {
         .unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()?;
 
-    if output.value(&summary_json(&args.file, &summary)?) {
+    let mut saved = summary_json(&args.file, &summary)?;
+    saved["servers"] = api_json::to_value(&servers)?;
+    if output.value(&saved) {
         return Ok(());
     }
     say!(
-        "saved {}: {bytes} bytes, {} keys as of revision {}",
+        "saved {}: {bytes} bytes, {} keys as of revision {}, from the cluster at {}",
         args.file.display(),
         summary.keys,
-        summary.revision
+        summary.revision,
+        servers.join(", ")
     );
     if summary.sealed > 0 && summary.keys_wrapped == Some(false) {
         say!(
@@ -123,15 +128,7 @@ async fn download(client: &Client, request: &v1::BackupRequest, partial: &Path) 
 }
 
 async fn receive(mut backup: Backup, path: &Path) -> Result<u64> {
-    // Root saves into the master's directory, and must not follow a link in it.
-    let _ = fs::remove_file(path);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .open(path)
-        .map(PacedFile::new)
-        .with_context(|| format!("writing {}", path.display()))?;
-
+    let mut file = file::create(path)?;
     let mut bytes = 0;
     while let Some(chunk) = backup.next().await? {
         bytes += chunk.len() as u64;

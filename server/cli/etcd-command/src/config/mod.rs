@@ -8,7 +8,7 @@ pub(crate) mod tls;
 pub(crate) mod url;
 
 use std::ops::RangeInclusive;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -21,6 +21,8 @@ use self::tls::{Protocols, TlsFlags};
 use self::url::Url;
 
 const DEFAULT_CLIENT_URL: &str = "http://localhost:2379";
+/// The working directory of etcd's image, and so the parent of a relative data directory there.
+const ETCD_WORKING_DIR: &str = "/var/lib/etcd";
 /// Half of the largest message between members.
 const REQUEST_BYTES_MAX: u64 = 32 << 20;
 /// The intervals of heartbeats that the store accepts.
@@ -67,6 +69,7 @@ impl Config {
         let mut cluster = InitialCluster::read(flags)?;
         let data_dir: PathBuf =
             flags.take("data-dir")?.unwrap_or_else(|| format!("{}.etcd", cluster.name).into());
+        check_not_misplaced(&data_dir, Path::new(ETCD_WORKING_DIR))?;
 
         let mut listen_clients = Url::take(flags, "listen-client-urls", Some(DEFAULT_CLIENT_URL))?;
         listen_clients.extend(Url::take(flags, "listen-client-http-urls", None)?);
@@ -128,6 +131,22 @@ fn check_shared_ports(urls: &[Url]) -> Result<()> {
             "{plain} and {url} cannot share a port: remove one, or give it another port"
         );
     }
+    Ok(())
+}
+
+/// Refuses to start an empty store while its data lie below another working directory.
+fn check_not_misplaced(data_dir: &Path, working_dir: &Path) -> Result<()> {
+    let has_data = |dir: &Path| ["member", "trireme"].iter().any(|name| dir.join(name).exists());
+    // For an absolute path, this is the same directory.
+    let other = working_dir.join(data_dir);
+    ensure!(
+        has_data(data_dir) || !has_data(&other),
+        "{} has no data here, but {} has: set the working directory to {} (working_dir in Compose), or \
+         give an absolute --data-dir",
+        data_dir.display(),
+        other.display(),
+        working_dir.display()
+    );
     Ok(())
 }
 
@@ -248,6 +267,21 @@ fn compaction(flags: &mut Flags, warnings: &mut Vec<String>) -> Result<(Compacti
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_empty_store_starts_beside_etcds_data() {
+        let image = std::env::temp_dir().join(format!("etcd-image-{}", std::process::id()));
+        let check = |data_dir: &Path| check_not_misplaced(data_dir, &image);
+        check(Path::new("default.etcd")).unwrap();
+
+        std::fs::create_dir_all(image.join("default.etcd/member")).unwrap();
+        let error = check(Path::new("default.etcd")).unwrap_err().to_string();
+        assert!(error.contains("working_dir"), "{error}");
+        check(Path::new("other.etcd")).unwrap();
+        check(&image.join("default.etcd")).unwrap();
+        check(&image.join("new/default.etcd")).unwrap();
+        std::fs::remove_dir_all(image).unwrap();
+    }
 
     #[test]
     fn settings_that_etcd_accepts_get_a_warning() {

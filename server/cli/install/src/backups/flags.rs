@@ -25,8 +25,8 @@ pub struct RestoreArgs {
     /// again.
     #[arg(long, requires = "source")]
     pub(super) new_ca: bool,
-    /// With --restore: a test beside the running cluster. It has a new CA, and neither that
-    /// cluster's backup location nor its addresses.
+    /// With --restore: a test beside the running cluster. It runs no pods and calls no webhook. It
+    /// has a new CA, and neither that cluster's backup location nor its addresses.
     #[arg(long, requires = "source")]
     pub(super) drill: bool,
     /// With --restore: the cluster or timeline to restore, if the location has several.

@@ -54,6 +54,8 @@ pub fn stage(args: &mut Args) -> Result<Option<StagedCluster>> {
         return Ok(None);
     }
     require_root()?;
+    // A drill's pods would act with production's Secrets.
+    args.no_node |= args.restore.drill || unfinished.as_ref().is_some_and(|it| it.flags.drill);
 
     let earlier = Installation::read()?;
     let chosen_dir = PathBuf::from(setting(args, "data-dir").unwrap_or(STATE));

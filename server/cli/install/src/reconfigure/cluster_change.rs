@@ -91,7 +91,7 @@ pub fn set_aside(steps: &Steps, args: &Args) -> Result<()> {
     let earlier = Installation::read()?.context("this machine has no installation")?;
     let aside = format!("{ETC}/{SET_ASIDE}{}", now_us());
     if !steps.is_dry_run {
-        args.confirmation.ask(&format!(
+        args.confirmation.require(&format!(
             "This machine changes to a cluster with other keys. Its own keys and settings move to {aside}. \
              Pods that the cluster does not know will stop; local volumes and backups stay."
         ))?;

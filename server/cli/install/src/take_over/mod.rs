@@ -428,17 +428,7 @@ async fn finish(steps: &Steps, args: &Args) -> Result<()> {
         return Ok(());
     }
 
-    say!("For three masters, run one of these on each of two more machines within an hour:\n");
-    let cluster = master::cluster_client(access)?;
-    for _ in 0..2 {
-        let request =
-            api_client::v1::CreateTokenRequest { ttl_s: master::TOKEN_TTL_S, ..Default::default() };
-        say!(
-            "  trireme install --no-node --join {api} --token {}",
-            cluster.create_token(request).await?.token
-        );
-    }
-    Ok(())
+    master::print_master_tokens(access, &format!("trireme install --no-node --join {api}")).await
 }
 
 /// The master stops before the old control plane starts. A binary that was there before stays.

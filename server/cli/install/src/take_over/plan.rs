@@ -247,6 +247,7 @@ fn installation(
         packages: Vec::new(),
         kept: Vec::new(),
         has_left: false,
+        saved_recovery_key: None,
         is_complete: false,
     };
     installation.kept = installation

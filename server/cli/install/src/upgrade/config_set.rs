@@ -6,7 +6,6 @@
 use anyhow::{Context, Result, bail, ensure};
 use futures::future::LocalBoxFuture;
 use trireme_operations::settings::SettingsBundle;
-use trireme_process::clock::now_us;
 use trireme_process::confirmation::Confirmation;
 use trireme_process::say;
 
@@ -127,7 +126,6 @@ fn read_bundle(args: &Args) -> Result<SettingsBundle> {
 
 /// What the masters would lose by the change.
 async fn losses(planned: &[CheckedMaster], change: &SettingsBundle) -> Result<Vec<String>> {
-    let now_s = now_us().unsigned_abs() / 1_000_000;
     let mut losses = Vec::new();
     for CheckedMaster { member, .. } in planned {
         let running = cluster_settings::fetch(&member.api_address).await;
@@ -137,9 +135,7 @@ async fn losses(planned: &[CheckedMaster], change: &SettingsBundle) -> Result<Ve
         next.files.extend(change.files.clone());
 
         losses.extend(losses::of_tokens(&running, &next));
-        if let Some(report) = &member.report {
-            losses.extend(losses::of_data(&running.values, &next.values, report, now_s));
-        }
+        losses.extend(losses::of_master(&running.values, &next.values, &member.api_address).await);
     }
     Ok(losses)
 }

@@ -54,7 +54,7 @@ pub fn retire(args: &RolloutArgs, confirmation: Confirmation) -> LocalBoxFuture<
             keyring.count() > 1 && !has_staged_key(&keyring)?,
             "no rotation is complete: run `trireme keys rotate` first"
         );
-        confirmation.ask(RETIREMENT_LOSS)?;
+        confirmation.require(RETIREMENT_LOSS)?;
 
         distribute(&masters, &keyring, UNFINISHED).await?;
         // This fails only if the keys are retired already.
@@ -69,16 +69,21 @@ pub fn retire(args: &RolloutArgs, confirmation: Confirmation) -> LocalBoxFuture<
 }
 
 async fn await_pod_tokens(masters: &Masters, confirmation: Confirmation) -> Result<()> {
-    let late = Vec::from_iter(pod_tokens::late_nodes(&masters.rollout.client).await?);
-    if late.is_empty() {
-        return Ok(());
+    let client = &masters.rollout.client;
+    let late = Vec::from_iter(pod_tokens::late_nodes(client).await?);
+    if !late.is_empty() {
+        let loss = format!(
+            "These nodes have not shown that their pods have new tokens: {}. Those pods will get 401 \
+             until their node renews the tokens. A kubelet takes up to 48 minutes for that, or a \
+             restart. A pod whose ServiceAccount is gone gets no new token.",
+            late.join(", ")
+        );
+        if confirmation.is_given() {
+            say!("{loss}");
+        }
+        confirmation.require(&loss)?;
     }
-    confirmation.require(&format!(
-        "These nodes have not shown that their pods have new tokens: {}. Those pods will get 401 \
-         until their node renews the tokens. A kubelet takes up to 48 minutes for that, or a \
-         restart. A pod whose ServiceAccount is gone gets no new token.",
-        late.join(", ")
-    ))
+    pod_tokens::wait_for_readers(client).await
 }
 
 fn has_staged_key(keyring: &Keyring) -> Result<bool> {

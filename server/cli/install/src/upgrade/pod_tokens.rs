@@ -13,6 +13,9 @@ use trireme_process::say;
 
 /// Nodes look for a new key every 10 s.
 const RENEWAL_LIMIT: Duration = Duration::from_secs(60);
+/// How long a program may go on using a token after its file is replaced. client-go reads the file
+/// once a minute, and not after a 401.
+const READ_INTERVAL: Duration = Duration::from_secs(60);
 /// The timeout for one node's answer, through a master.
 const NODE_LIMIT: Duration = Duration::from_secs(5);
 /// How often the late nodes are polled.
@@ -57,6 +60,23 @@ pub(super) async fn late_nodes(client: &Client) -> Result<BTreeSet<String>> {
     Ok(late)
 }
 
+/// Waits until programs have read the tokens that their nodes have renewed. Nodes do not tell when
+/// they did that, so the whole interval must pass.
+pub(super) async fn wait_for_readers(client: &Client) -> Result<()> {
+    if has_pods(client, "spec.nodeName!=").await? {
+        say!("  wait a minute, until programs in pods have read their new tokens");
+        sleep(READ_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Whether a field selector matches a pod that has not ended.
+async fn has_pods(client: &Client, selector: &str) -> Result<bool> {
+    let running = "status.phase!=Succeeded,status.phase!=Failed";
+    let path = format!("/api/v1/pods?limit=1&fieldSelector={selector},{running}");
+    Ok(!PodList::of(&client.get(&path).await.context("listing pods")?).items().is_empty())
+}
+
 async fn has_renewed(client: &Client, node: &str, active: &str) -> bool {
     let path = format!("/api/v1/nodes/{node}/proxy/trireme/token-keys");
     if let Ok(Ok(answer)) = timeout(NODE_LIMIT, client.get(&path)).await
@@ -66,7 +86,5 @@ async fn has_renewed(client: &Client, node: &str, active: &str) -> bool {
     }
 
     // The node is down, or runs a kubelet. That matters only if it has pods.
-    let running = "status.phase!=Succeeded,status.phase!=Failed";
-    let path = format!("/api/v1/pods?limit=1&fieldSelector=spec.nodeName={node},{running}");
-    client.get(&path).await.is_ok_and(|pods| PodList::of(&pods).items().is_empty())
+    has_pods(client, &format!("spec.nodeName={node}")).await.is_ok_and(|has_pods| !has_pods)
 }

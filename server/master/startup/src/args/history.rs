@@ -14,7 +14,7 @@ pub(crate) struct Args {
     /// Maximum uncompressed size of the history. The busiest objects lose their oldest changes
     /// first. [scope: cluster]
     #[arg(long, default_value_t = HistoryOptions::default().budget_bytes, env = "TRIREME_HISTORY_BYTES")]
-    #[arg(value_parser = trireme_process::size_flag::bytes)]
+    #[arg(value_parser = trireme_process::size_flag::limit)]
     history_bytes: u64,
     /// Resources to exclude in addition to Leases: `events,endpointslices.discovery.k8s.io`.
     /// [scope: cluster]

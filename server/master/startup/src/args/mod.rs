@@ -84,6 +84,10 @@ pub struct Args {
     #[arg(long, env = "TRIREME_SHARED_MACHINE")]
     #[arg(help_heading = "Storage")]
     pub(super) shared_machine: bool,
+    /// For a copy of a cluster: skip admission webhooks, and connect to no conversion webhook,
+    /// aggregated API or kubelet. A drill sets it. [scope: machine]
+    #[arg(long, help_heading = "Admission")]
+    pub(super) isolated: bool,
     /// Bytes of log to keep before the latest snapshot, for lagging members; in a large store, for
     /// each 512 MiB. [scope: cluster]
     #[arg(long, default_value_t = Limits::default().keep_log_bytes, env = "TRIREME_KEEP_LOG_BYTES")]
