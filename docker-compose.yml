@@ -2,7 +2,7 @@
 #
 #   echo COMPOSE_PROFILES=five >> .env      # only for five masters
 #   docker compose up -d
-#   docker compose run --rm -T kubeconfig > compose.kubeconfig
+#   (umask 077; docker compose run --rm -T kubeconfig > compose.kubeconfig)
 
 x-service: &service
   image: ${TRIREME_IMAGE:-trireme:dev}

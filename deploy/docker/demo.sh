@@ -91,7 +91,7 @@ k rollout status deployment/web --timeout=60s
 
 step "and leave again: out of the cluster first, then the container and what it stored"
 for name in m5 m4; do
-  runs cluster remove "$name"
+  runs cluster remove --yes "$name"
   "${compose[@]}" --profile five rm --force --stop "$name" >/dev/null
   docker volume rm "$(volume "$name")" >/dev/null
 done

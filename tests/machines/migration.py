@@ -18,6 +18,7 @@ from typing import Any
 
 import images
 from cluster import LAN, TREE, wait_for
+from join_tokens import master_tokens
 from kubeadm_machines import KubeadmMachines
 from traffic import Host
 
@@ -363,7 +364,8 @@ class Migration:
         for name in self.machines.control_planes:
             check("trireme" in self.on(name, "ss -Hltnp sport 6443"), f"another program serves on {name}")
             self.on(name, "! pgrep -f '^(etcd --advertise|kube-apiserver|kube-controller-manager|kube-scheduler)'")
-        return re.findall(r"--token (\S+)", done[0].stdout)
+        check("--token" not in done[0].stdout, f"a log would have a master's token: {done[0].stdout}")
+        return master_tokens(self.on, "cp") if len(done) == 1 else []
 
     def grow(self, tokens: list[str]) -> None:
         with self.unnoticed("growing to three masters"):
@@ -409,10 +411,10 @@ class Migration:
         check("the others would keep accepting writes" in said, said)
         with self.unnoticed("moving out"):
             for name in ("m3", "m2"):
-                self.on(name, next(it for it in self.commands if it == "trireme uninstall\n"))
+                self.on(name, next(it for it in self.commands if it == "trireme uninstall --yes\n"))
             for part in ("add table", "trireme export", "delete table"):
                 self.on("cp", self.command(part))
-        self.on("cp", "trireme uninstall; helm -n shop rollback release 1; ! grep -r helm.sh/release.v1 /var/lib/etcd")
+        self.on("cp", "trireme uninstall --yes; helm -n shop rollback release 1; ! grep -r helm.sh/release.v1 /var/lib/etcd")
 
 
 def main(control_planes: int) -> None:

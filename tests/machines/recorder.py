@@ -82,7 +82,7 @@ def write_credentials(cluster: RecordedCluster) -> dict[str, Any]:
         cluster.in_folder(f"{BINARY} certs client --authority=authority --user={user} --group=system:masters --out=admin/{user}")
         extend_certificates(cluster.folder / "admin" / user, cluster.folder / "authority")
         credentials[f"--cert admin/{user}/{user}.crt --key admin/{user}/{user}.key"] = status
-    cluster.trireme("certs revoke admin/jane/jane.crt")
+    cluster.trireme("certs revoke --yes admin/jane/jane.crt")
     return credentials
 
 

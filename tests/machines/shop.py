@@ -9,6 +9,7 @@ from aging_machines import AgingMachines
 from cluster import TREE, wait_for
 from database import printed
 from installation import REGISTRIES
+from join_tokens import join_commands
 
 NAMES = ["m1", "m2", "m3"]
 # The first address of the page's pool.
@@ -53,7 +54,7 @@ class Shop:
             self.type(f"ln -s /media/trireme/{program} trireme", name)
 
         first = step("1. Install the first machine")
-        joins = re.findall(r"trireme install --join.*", self.type(f"{first} {self.machines.install_flags}"))
+        joins = join_commands(self.machines.on, self.type(f"{first} {self.machines.install_flags}"))
         for name, join in zip(NAMES[1:], joins, strict=False):
             self.type(f"./{join} {self.machines.install_flags}", name)
         for heading in ("2. Join the other two", "4. Start the Ingress controller", "5. Start the application", "6. Place an order",

@@ -225,7 +225,7 @@ class ShopEvents:
         self.machines.on("m1", f"cat >/root/recovery.key; mkdir -p {BACKUPS}; cp -r /media/trireme/backups/. {BACKUPS}", key)
         self.shop.type(f"{printed('lost-cluster.md', '3. Restore')} {self.machines.install_flags}")
         for name in NAMES[1:]:
-            self.shop.type(f"trireme cluster remove-node {name}")
+            self.shop.type(f"trireme cluster remove-node {name} --yes")
         for name in NAMES[1:]:
             join = re.findall(r"trireme install .*", self.shop.type(f"trireme cluster add --name {name}"))[0]
             self.shop.type(f"{join} {self.machines.install_flags}", name)

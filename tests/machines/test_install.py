@@ -2,7 +2,6 @@
 
 import contextlib
 import json
-import re
 import shutil
 import tempfile
 import time
@@ -13,6 +12,7 @@ from pathlib import Path
 import images
 from cluster import LAN, wait_for
 from installation import DISCARD_BACKUPS, REGISTRIES, TRACES, VIRTUAL
+from join_tokens import join_commands
 from systemd_machines import SystemdMachines
 
 RUNTIME = SystemdMachines.install_flags
@@ -64,14 +64,14 @@ class Install(unittest.TestCase):
         self.the_doctor_finds_a_wrong_mtu(joins[2].split()[-1])
         self.the_cluster_survives_a_power_cut()
         self.a_reboot_and_an_expired_certificate_need_no_care()
-        self.on("m3", "trireme uninstall")
+        self.on("m3", "trireme uninstall --yes")
         wait_for("m1 and m2 to be the members", lambda: sorted(self.members("m1")) == ["m1", "m2"], pause=0.3)
         for name in ("n1", "m2"):
-            self.on(name, "trireme uninstall")
+            self.on(name, "trireme uninstall --yes")
         self.kept_data_are_taken_up_again()
         self.on("m1", "systemctl stop trireme-server")
-        self.assertIn("still a member", self.attempt("m1", "trireme uninstall").stderr)
-        self.on("m1", "test -e /etc/trireme/tls/ca.key; trireme uninstall --force")
+        self.assertIn("still a member", self.attempt("m1", "trireme uninstall --yes").stderr)
+        self.on("m1", "test -e /etc/trireme/tls/ca.key; trireme uninstall --yes --force")
         for name in ("m1", "m2", "m3"):
             self.on(name, DISCARD_BACKUPS)
         self.assertEqual({name: self.on(name, TRACES) for name in untouched}, untouched)
@@ -92,7 +92,7 @@ class Install(unittest.TestCase):
             self.on("m1", "kubectl create deployment web --image=a.example.test/nginx:1; kubectl expose deployment web --port=80")
             self.web = self.on("m1", "kubectl get service web -o jsonpath={.spec.clusterIP}")
             self.passes("m1", f"curl --fail --max-time 1 {self.web}")
-        return re.findall(r"trireme install --join.*", said)
+        return join_commands(self.on, said)
 
     def a_second_run_changes_nothing(self):
         state = "pgrep 'trireme|nginx'; find /etc/trireme /etc/systemd/system /usr/local/bin/trireme -type f -printf '%p %i %T@\\n'"

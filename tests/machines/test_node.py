@@ -831,7 +831,7 @@ class Node(Case):
         self.kubectl("certificate", "approve", nodes.until(serving, lambda found: found["items"])["items"][0]["metadata"]["name"])
         curl = f"curl -s --cacert {nodes.folder}/trust/ca.crt https://{NODES['n2']}:10250 || true"
         wait_for("a certificate of the cluster", lambda: nodes.shell("lan", curl) == "Unauthorized", pause=1)
-        nodes.shell("lan", f"{BINARY} cluster remove-node n2")
+        nodes.shell("lan", f"{BINARY} cluster remove-node n2 --yes")
         self.assertNotIn("n2", self.kubectl("get", "nodes"))
         nodes.restart("n2", list)
         nodes.until("/api/v1/nodes?fieldSelector=metadata.name=n2", lambda found: found["items"] and holds(found["items"][0]))
@@ -844,7 +844,7 @@ class Node(Case):
         follow = nodes.inside("lan", *f"{curl}/containerLogs/default/followed/c?follow=true".split())
         with subprocess.Popen(follow, stdout=subprocess.PIPE, env=nodes.variables) as log:
             self.assertEqual(log.stdout.readline(), b"begun\n")
-            nodes.shell("lan", f"{BINARY} certs revoke {jane}/jane.crt")
+            nodes.shell("lan", f"{BINARY} certs revoke --yes {jane}/jane.crt")
             wait_for("the end of the log", lambda: log.poll() is not None, 20)
         self.assertEqual(nodes.shell("lan", f"{curl}/healthz"), "Unauthorized")
 
@@ -854,7 +854,7 @@ class Node(Case):
         folder = "/run/disk/local"
         local = f"{BINARY} local --dir {folder}"
         # On the last machine that is no node yet, in a network of its own.
-        script = f"""ip link set lo up; export KUBECONFIG={folder}/kubeconfig; trap '{local} reset' EXIT
+        script = f"""ip link set lo up; export KUBECONFIG={folder}/kubeconfig; trap '{local} reset --yes' EXIT
             {local} up --masters 1 --containers
             kubectl run real --image=localhost/trireme/pause:1
             kubectl wait pod/real --for=condition=Ready --timeout=90s

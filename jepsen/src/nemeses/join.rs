@@ -66,7 +66,7 @@ async fn remove(round: &Round) -> Result<Value> {
     let spare = round.cluster.spare_master();
     let removed = round
         .cluster
-        .run_command(&["remove", &cluster::name(spare)], round.limit(COMMAND_LIMIT))
+        .run_command(&["remove", "--yes", &cluster::name(spare)], round.limit(COMMAND_LIMIT))
         .await?;
     if round.cluster.wait_exited(spare, round.limit(EXIT_LIMIT)).await {
         return Ok(removed);

@@ -21,7 +21,7 @@ class CaRotation(InstallationCase):
             self.on("m2", "trireme certs rotate-ca")
             self.on("m1", "kubectl --kubeconfig=/tmp/jane auth whoami")
             earlier_token = json.loads(self.on("m1", "trireme cluster add -o json"))["token"]
-            self.assertIn("n2 is not ready. It gets the new CA when it is back", self.on("m1", "trireme certs retire-ca"))
+            self.assertIn("n2 is not ready. It gets the new CA when it is back", self.on("m1", "trireme certs retire-ca --yes"))
             self.fails("m1", "kubectl --kubeconfig=/tmp/jane auth whoami", "Unauthorized")
         new = self.on("m1", f"cat {TLS}/ca.crt")
         self.assertEqual(new.count("BEGIN"), 1)

@@ -2,6 +2,7 @@
 
 import json
 import sys
+import time
 
 import test_kms
 from database import BACKUPS, DatabaseCase, printed
@@ -95,7 +96,8 @@ class ClusterSettings(DatabaseCase):
             ("audit-policy-file=/opt/policy", "nothing was changed"),
             ("backup-evry=1h", "did you mean backup-every?"),
             ("enable-admission-plugins=AlwaysPulImages --dry-run", "AlwaysPulImages"),
-            ("history-bytes=4", "Give --yes"),
+            ("history-bytes=4", "at least 1Mi"),
+            ("history-bytes=0", "Give --yes"),
             ("backup-to=/var/log", "the settings that they had before"),
             ("audit-policy-file=/opt/good audit-log-path=/var/log/audit-of-root/log", "m1: "),
         ):
@@ -111,7 +113,8 @@ class ClusterSettings(DatabaseCase):
         self.on("m3", "systemctl stop trireme-server")
         self.fails("m1", "trireme config set backup-keep=3 --timeout=3s", "nothing was changed", "m3 does not serve")
 
-        self.assertIn("only this master gets", self.on("m3", "trireme install --server-setting backup-every=2h"))
+        self.fails("m3", "trireme install --server-setting backup-every=2h", "an unknown amount of the backups")
+        self.assertIn("only this master gets", self.on("m3", "trireme install --server-setting backup-every=2h --yes"))
         shown = self.on("m2", "trireme config show")
         self.assertIn('backup-every:  # differs\n  m1, m2: null  # the default\n  m3: "2h"', shown)
         self.assertIn("token-auth-file:  # the same content", shown)
@@ -129,7 +132,7 @@ class ClusterSettings(DatabaseCase):
 
         # A master that was no member during a change gets it when it joins again.
         self.on("m1", f"trireme cluster remove m3 --yes; {unset}")
-        self.assertIn("replace this master's backup-every", self.on("m3", self.join_command("m1", "trireme cluster add")))
+        self.assertIn("replace this master's backup-every", self.on("m3", self.join_command("m1", "trireme cluster add") + " --yes"))
         self.on("m3", "grep backup-every /etc/trireme/server.yaml.replaced-*")
         self.assertNotIn("backup-every", self.running("m3"))
         self.assertNotIn("differs", self.on("m1", "trireme cluster status"))
@@ -175,9 +178,13 @@ class ClusterSettings(DatabaseCase):
             kubectl wait --for=condition=Ready pod/other --timeout=60s""")
         self.on("n1", "systemctl stop trireme-node")
         self.on("m1", "trireme keys rotate")
-        self.fails("m1", "trireme keys retire", "new tokens: n1.", "Give --yes")
+        self.fails("m1", "trireme keys retire", "Give --yes")
+        said = self.attempt("m1", "script --quiet --command 'trireme keys retire' /dev/null", "y\nn\n").stdout
+        self.assertRegex(said, r"(?s)new tokens: n1\..*nothing was changed")
         self.on("n1", "systemctl start trireme-node")
-        self.on("m1", "trireme keys retire")
+        begun = time.monotonic()
+        self.assertNotIn("have not shown", self.on("m1", "trireme keys retire --yes"))
+        self.assertGreater(time.monotonic() - begun, 60, "client-go reads its token once a minute")
         for pod in ("web", "other"):
             token = self.on("m1", f"kubectl exec {pod} -- cat /var/run/secrets/kubernetes.io/serviceaccount/token")
             self.on("m1", f"curl --fail --cacert {TLS}/ca.crt --oauth2-bearer {token} https://127.0.0.1:6443/api")

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from cluster import wait_for
 from installation import InstallationCase
+from join_tokens import join_commands
 
 NFT = "/media/runtime/bin/nft"
 PKI = "/var/lib/kubelet/pki"
@@ -49,7 +50,7 @@ class Doctor(InstallationCase):
         self.firewalls()
         self.identities()
         self.files_and_settings()
-        self.on("m1", "trireme cluster remove-node n1; trireme cluster remove-node m1")
+        self.on("m1", "trireme cluster remove-node n1 --yes; trireme cluster remove-node m1 --yes")
         self.finds("n1", ("node was removed", "add-node"))
         self.finds("m1", ("Node m1 was removed", "trireme install"))
         self.on("m1", "systemctl stop trireme-server; rm -r /var/lib/trireme/*; systemctl start --no-block trireme-server")
@@ -98,7 +99,7 @@ class Doctor(InstallationCase):
 
     def test_masters_that_are_off(self) -> None:
         self.power_on("m1", "m2", "m3")
-        joins = re.findall(r"trireme install --join.*", self.on("m1", "trireme install --no-node"))
+        joins = join_commands(self.on, self.on("m1", "trireme install --no-node"))
         for name, join in zip(("m2", "m3"), joins, strict=False):
             self.on(name, f"{join} --no-node")
         self.wait_for_three_voters()

@@ -41,7 +41,7 @@ class Interruptions(DatabaseCase):
                                      ("n1", "add-node", self.machines.install_flags)):
             self.kill_and_repeat(name, f"{self.join_command('m1', f'trireme cluster {command}')} {flags}")
         self.wait_for_three_members("m1")
-        for step in ("rotate-ca", "retire-ca"):
+        for step in ("rotate-ca", "retire-ca --yes"):
             self.kill_and_repeat("m2", f"trireme certs {step}")
         self.on("m1", "test $(grep -c BEGIN /etc/trireme/tls/ca.crt) = 1; kubectl get --raw /api/v1/nodes/n1/proxy/healthz")
         with self.subTest("a unit gets its new files"):
@@ -49,12 +49,12 @@ class Interruptions(DatabaseCase):
             self.on("m3", "grep -z :3128 /proc/$(systemctl show --property=MainPID --value trireme-server)/environ")
 
         self.on("m2", "cp /etc/trireme/installation.json /tmp")
-        self.kill_and_repeat("m2", "trireme uninstall", "systemctl disable")
+        self.kill_and_repeat("m2", "trireme uninstall --yes", "systemctl disable")
         # As if it had been killed between leaving the cluster and recording that.
         self.on("m2", "cp /tmp/installation.json /etc/trireme; systemctl stop trireme-server")
         for name in ("m2", "m3", "n1"):
-            self.kill_and_repeat(name, "trireme uninstall", "remove /etc/trireme")
-            self.on(name, "test ! -e /etc/trireme/installation.json || trireme uninstall; ! pgrep 'trireme|containerd'")
+            self.kill_and_repeat(name, "trireme uninstall --yes --delete-volumes", "remove /etc/trireme")
+            self.on(name, "test ! -e /etc/trireme/installation.json || trireme uninstall --yes; ! pgrep 'trireme|containerd'")
             self.assertEqual(self.attempt(name, "find /etc/trireme /var/lib/trireme /var/lib/kubelet -mindepth 1").stdout, "")
         self.assertEqual(self.on("m1", "kubectl get nodes -o name").split(), ["node/m1", "node/n1"])
         self.on("m1", "kubectl create configmap alone")

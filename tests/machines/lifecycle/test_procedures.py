@@ -51,7 +51,7 @@ class Procedures(DatabaseCase):
 
     def remove_the_node(self) -> None:
         for machine, command in zip(("m1", "n1", "m1"), steps("nodes.md", "Remove a node"), strict=True):
-            self.on(machine, command.replace("NAME", "n1"))
+            self.on(machine, command.replace("NAME", "n1") + (" --yes" if command.startswith("trireme") else ""))
         self.assertEqual(self.on("m1", "kubectl get nodes -o name"), "node/m1\n")
 
     def test_a_downgrade_and_an_upgrade_keep_the_database_running(self) -> None:
@@ -104,7 +104,7 @@ class Procedures(DatabaseCase):
         file = "/etc/trireme/tls/secrets.key"
         token = self.on("m1", "kubectl create secret generic kept --from-literal=a=b >/dev/null; kubectl create token default").strip()
         for command in re.findall(r"^\| `(trireme keys \w+) FILE`", (TREE / "docs/operate/secrets.md").read_text(), re.MULTILINE):
-            keys = self.on("m1", f"{command} {file} >/dev/null; cat {file}")
+            keys = self.on("m1", f"{command} {file} --yes >/dev/null; cat {file}")
             for name in MASTERS:
                 self.on(name, f"cat >{file}; systemctl restart trireme-server", keys)
         self.assertEqual(self.on("m3", "kubectl get secret kept -o jsonpath={.data.a} | base64 -d"), "b")

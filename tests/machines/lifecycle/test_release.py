@@ -52,7 +52,7 @@ class Release(InstallationCase):
             self.on("m1", f"kubectl run {name} --restart=Never {pod} {command}")
             self.passes("m1", f"kubectl logs {name} | grep -F '{expected}'")
 
-        self.on("m1", "trireme uninstall; dpkg --purge trireme; test ! -e /usr/bin/trireme -a ! -e /usr/local/bin/trireme")
+        self.on("m1", "trireme uninstall --yes; dpkg --purge trireme; test ! -e /usr/bin/trireme -a ! -e /usr/local/bin/trireme")
 
     def test_the_binary_serves_on_a_plain_x86_64(self):
         qemu = cached("qemu", lambda root: unpack("qemu-user libcapstone4 liburing2", root))

@@ -72,13 +72,13 @@ class Repairs(DatabaseCase):
         self.on("m1", "kubectl --tls-server-name=api.example.test get -n kube-system cm trireme-installation -o yaml | grep api.example")
 
     def destructive_commands_ask_and_can_be_repaired(self) -> None:
-        self.decline("m1", "trireme uninstall", "local-volumes/pvc-", "Backups stay", "upgrade.key")
+        self.decline("m1", "trireme uninstall --delete-volumes --delete-recovery-key", "local-volumes/pvc-", "Backups stay", "upgrade.key")
         self.decline("m1", "trireme cluster remove-node m1", "m1 (172.31.0.11) is ready")
         self.decline("m1", "trireme certs revoke --user=admin", "your own certificate")
         self.on("m1", printed("certificates.md", "Client certificates"))
-        self.on("m1", "kubectl --kubeconfig=ada.kubeconfig get nodes; trireme certs revoke ada.kubeconfig")
+        self.on("m1", "kubectl --kubeconfig=ada.kubeconfig get nodes; trireme certs revoke --yes ada.kubeconfig")
         self.passes("m1", "! kubectl --kubeconfig=ada.kubeconfig get nodes")
-        self.on("m1", "trireme certs revoke --user=admin --user=system:node:m1")
+        self.on("m1", "trireme certs revoke --yes --user=admin --user=system:node:m1")
         self.passes("m1", "! kubectl get nodes")
         self.on("m1", "trireme install; kubectl get nodes")
 
@@ -93,8 +93,8 @@ class Repairs(DatabaseCase):
         self.passes("m1", "kubectl --tls-server-name=api.example.test get --raw /api/v1/nodes/n1/proxy/healthz")
 
     def the_node_joins_a_cluster_with_another_ca(self) -> None:
-        self.on("m1", "trireme uninstall; /media/trireme/trireme install --no-node")
-        self.kill_and_repeat("n1", self.join_command("m1", "trireme cluster add-node"))
+        self.on("m1", "trireme uninstall --yes; /media/trireme/trireme install --no-node")
+        self.kill_and_repeat("n1", f"{self.join_command('m1', 'trireme cluster add-node')} --yes")
         self.on("m1", "kubectl get node n1 | grep -w Ready")
         self.assertEqual(self.on("n1", "cat /etc/trireme/upgrade.pub"), self.on("m1", "cat /etc/trireme/upgrade.pub"))
 
@@ -109,19 +109,19 @@ class Repairs(DatabaseCase):
         replace = printed("membership.md", "Remove or replace a master")
 
         self.on("m1", "systemctl stop trireme-server; rm -r /var/lib/trireme")
-        self.kill_and_repeat("m1", self.join_command("m2", replace))
+        self.kill_and_repeat("m1", f"{self.join_command('m2', replace)} --yes")
         self.wait_for_three_members("m1")
 
-        self.on("m2", "trireme cluster remove m3")
+        self.on("m2", "trireme cluster remove m3 --yes")
         self.passes("m3", "! systemctl is-active trireme-server")
-        self.on("m3", f"{self.join_command('m2', 'trireme cluster add --name m3')}; ls /var/lib/trireme/before-rejoin-*/log")
+        self.on("m3", f"{self.join_command('m2', 'trireme cluster add --name m3')} --yes; ls /var/lib/trireme/before-rejoin-*/log")
         self.wait_for_three_members("m3")
 
         for name in ("m1", "m3", "m2"):
             self.on(name, "systemctl stop trireme-server")
         self.on("m2", printed("lost-quorum.md", "4. Make the new cluster"))
         for name in ("m1", "m3"):
-            self.on(name, self.join_command("m2", f"trireme cluster add --name {name}"))
+            self.on(name, self.join_command("m2", f"trireme cluster add --name {name}") + " --yes")
         self.wait_for_three_members("m1")
         self.check_rows()
 
@@ -168,7 +168,7 @@ class Repairs(DatabaseCase):
                 self.on("m1", "systemctl start trireme-server")
             self.assertEqual(self.on("m2", identities), before)
             self.fails(clone, f"trireme install --address={address}", f"may be a clone of {original}")
-            self.on(clone, "trireme uninstall --force")
+            self.on(clone, "trireme uninstall --yes --force")
         self.assertEqual(self.on("m2", identities), before)
         self.wait_for_three_members("m1")
         self.check_rows()
@@ -180,11 +180,11 @@ class Repairs(DatabaseCase):
         old_ca = self.on("m1", "kubectl create secret generic kept --from-literal=a=b >/dev/null; cat /etc/trireme/tls/ca.crt")
         self.kill_and_repeat("m1", "trireme certs rotate-ca")
         self.decline("m1", "trireme certs retire-ca", "will stop working")
-        self.kill_and_repeat("m1", "trireme certs retire-ca")
+        self.kill_and_repeat("m1", "trireme certs retire-ca --yes")
         self.assertNotIn(old_ca, self.on("m1", "cat /etc/trireme/tls/ca.crt"))
         self.on("m1", "cd /var/lib/kubelet/pki; openssl verify -CAfile ca.crt m1.example.test.crt")
         for step in ("add", "promote", "reencrypt", "retire"):
-            self.on("m1", f"trireme keys {step} /etc/trireme/tls/secrets.key; systemctl restart trireme-server")
+            self.on("m1", f"trireme keys {step} --yes /etc/trireme/tls/secrets.key; systemctl restart trireme-server")
         self.kill_and_repeat("m1", "trireme uninstall --keep-data")
         self.kill_and_repeat("m1", f"trireme install {self.machines.install_flags}")
         self.assertEqual(self.on("m1", "kubectl get secret kept -o jsonpath={.data.a} | base64 -d"), "b")

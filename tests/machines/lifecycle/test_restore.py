@@ -9,6 +9,7 @@ from pathlib import Path
 from cluster import LAN
 from database import BACKUPS, DatabaseCase
 from installation import REGISTRIES, TRACES, VIRTUAL
+from join_tokens import join_commands
 from packages import cached, run, unpack
 
 # What a restore may take and lose. SLOW=3 triples the former on an overloaded machine.
@@ -124,7 +125,7 @@ class Restore(DatabaseCase):
         said = self.on("m1", f"{command} --no-node --registries=/tmp/registries.yaml --virtual-address={VIRTUAL}"
                        " --service-cluster-ip-range=10.77.0.0/16 --server-setting=backup-keep=9")
         self.assertIn("trireme snapshot recovery-key", said)
-        joins = re.findall(r"trireme install --join.*", said)
+        joins = join_commands(self.on, said)
         for name, join in zip(("m2", "m3", "n1"), joins, strict=True):
             self.on(name, f"{join} {self.machines.install_flags if name == 'n1' else '--no-node'}")
         self.wait_for_three_voters()

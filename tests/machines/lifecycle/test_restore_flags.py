@@ -31,8 +31,8 @@ class RestoreFlags(DatabaseCase):
     def test_a_drill_leaves_its_source_alone(self) -> None:
         before = self.on("m2", SAVED)
         with_node = RESTORE.replace("--no-node", self.machines.install_flags)
-        self.assertIn("trireme-node.service", self.on("m2", f"{with_node} --drill --dry-run"))
-        self.assertIn("restorable up to", self.on("m2", f"{RESTORE} --drill; kubectl get secret early late"))
+        self.assertIn("restorable up to", self.on("m2", f"{with_node} --drill; kubectl get secret early late"))
+        self.on("m2", "test ! -e /etc/systemd/system/trireme-node.service; grep isolated /etc/trireme/server.yaml")
         with self.subTest("keys"):
             self.check_new_keys()
         self.on("m2", "trireme uninstall --yes")

@@ -22,7 +22,7 @@ class RestoreObstacles(DatabaseCase):
         self.on("m1", f"trireme install --no-node --virtual-address={VIRTUAL} --server-setting=token-auth-file=/etc/tokens.csv")
         self.on("m1", "kubectl apply -f -", REFUSING_POLICY)
         self.on("m2", "cat >recovery.key", self.on("m1", "trireme snapshot recovery-key"))
-        self.on("m2", "base64 -d | tar -xzC /", self.on("m1", f"trireme uninstall >&2; tar -cz {BACKUPS} | base64"))
+        self.on("m2", "base64 -d | tar -xzC /", self.on("m1", f"trireme uninstall --yes >&2; tar -cz {BACKUPS} | base64"))
         for number in (2, 3):
             self.on(f"m{number}", f"ip -4 address flush eth0; ip address add 172.30.0.1{number}/24 dev eth0")
 
@@ -43,12 +43,12 @@ class RestoreObstacles(DatabaseCase):
         self.assertIn("written by m2; restorable", self.attempt("m2", "trireme doctor").stdout)
         old_key = self.on("m1", f"{STOP}; cat /etc/trireme/tls/ca.key")
 
-        self.on("m2", f"{STOP}; mv /var/lib/trireme /var/lib/trireme.old; {RESTORE} --new-ca --dry-run; {RESTORE} --new-ca")
+        self.on("m2", f"{STOP}; mv /var/lib/trireme /var/lib/trireme.old; {RESTORE} --new-ca --dry-run; {RESTORE} --new-ca --yes")
         self.assertNotEqual(self.on("m2", "cat /etc/trireme/tls/ca.key"), old_key)
         join = self.join_command("m2", "trireme cluster add")
         self.fails("m3", join, STOP)
-        self.on("m3", f"{STOP}; {join}; kubectl get pod db")
-        self.on("m1", self.join_command("m2", "trireme cluster add-node"))
+        self.on("m3", f"{STOP}; {join} --yes; kubectl get pod db")
+        self.on("m1", self.join_command("m2", "trireme cluster add-node") + " --yes")
         self.on("m1", "kill -9 $(pgrep redis-server)")
         self.check_rows("m2")
         for name in ("m1", "m2", "m3"):
@@ -60,10 +60,10 @@ class RestoreObstacles(DatabaseCase):
         location = "/var/lib/trireme/backups"
         self.on("m1", f"trireme install --no-node --server-setting=backup-to={location}; kubectl create secret generic kept")
         self.on("m1", "echo kept,jane,1 >/opt/tokens; trireme config set token-auth-file=/opt/tokens")
-        self.on("m1", "trireme snapshot recovery-key >recovery.key; trireme uninstall --force")
+        self.on("m1", "trireme snapshot recovery-key >recovery.key; trireme uninstall --yes --force")
         self.on("m1", f"trireme install --no-node --server-setting=data-dir=/var/lib/trireme/data; cp -r {location}/. {BACKUPS}")
         self.on("m1", "echo other,joe,2 >/opt/tokens; trireme config set token-auth-file=/opt/tokens")
         self.fails("m1", f"{RESTORE} --recovery-key=recovery.key", STOP)
-        self.on("m1", f"{STOP}; mv /var/lib/trireme/data /var/lib/old; {RESTORE} --recovery-key=recovery.key; kubectl get secret kept")
+        self.on("m1", f"{STOP}; mv /var/lib/trireme/data /var/lib/old; {RESTORE} --recovery-key=recovery.key --yes; kubectl get secret kept")
         self.on("m1", "cd /etc/trireme; grep jane token-auth-file; grep joe token-auth-file.replaced-*")
         self.fails("m1", "trireme snapshot list /var/mistyped", "No such file")

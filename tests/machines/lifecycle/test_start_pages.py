@@ -6,6 +6,7 @@ import re
 import images
 from cluster import TREE
 from installation import DISCARD_BACKUPS, REGISTRIES, TRACES, VIRTUAL, InstallationCase
+from join_tokens import master_tokens
 
 
 def printed(page):
@@ -41,7 +42,7 @@ class StartPages(InstallationCase):
 
     def uninstall(self):
         for name in reversed(self.machines.addresses):
-            self.on(name, "trireme uninstall")
+            self.on(name, "trireme uninstall --yes")
             if name.startswith("m"):
                 self.on(name, DISCARD_BACKUPS)
             self.assertEqual(self.on(name, TRACES), self.untouched[name])
@@ -75,7 +76,9 @@ class StartPages(InstallationCase):
 
     def test_three_machines(self):
         self.power_on("m1", "m2", "m3")
-        tokens = re.findall(r"--token (\S+)", self.install_the_first(f"--virtual-address={VIRTUAL}"))
+        said = self.install_the_first(f"--virtual-address={VIRTUAL}")
+        self.assertEqual(len(re.findall("--token", said)), 1, "without a terminal, only the nodes' token is printed")
+        tokens = master_tokens(self.on)
         join, *checks = printed("three-machines.md")
         for name, token in zip(("m2", "m3"), tokens, strict=False):
             self.type(name, join.replace("192.0.2.11", self.machines.addresses["m1"]).replace("TOKEN", token))

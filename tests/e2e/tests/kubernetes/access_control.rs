@@ -144,7 +144,7 @@ async fn a_rotation_keeps_secrets_and_ends_old_tokens() -> Result<()> {
     assert!(keys("reencrypt")?.starts_with("2 objects"));
     assert_eq!(code(&cluster, &old, "/api").await?, 200);
     let new = token_in_secret(&cluster, "new").await?;
-    keys("retire")?;
+    keys("retire --yes")?;
     restart()?;
 
     assert_eq!(

@@ -157,7 +157,7 @@ async fn cluster_grows_to_five_and_shrinks_to_one_under_load() {
         assert!(written.names.len() > 20, "{}", written.names.len());
         assert_has(&cluster, 0, &written.names).await;
     }
-    let refused = cluster.ctl(&["remove", "m1"]).expect_err("the last one").to_string();
+    let refused = cluster.ctl(&["remove", "m1", "--yes"]).expect_err("the last one").to_string();
     assert!(refused.contains("add another master first"), "{refused}");
 }
 
@@ -186,7 +186,7 @@ async fn cluster_recovers_from_lost_disks_and_from_one_disk() {
     for name in ["m1", "m2", "m3"] {
         cluster.kill(name).expect("a kill");
     }
-    cluster.local(&["recover", "m1"]).expect("a recovery");
+    cluster.local(&["recover", "m1", "--yes"]).expect("a recovery");
     let after = cluster.standing(0).await.expect("m1");
     assert!(after["revision"].as_u64().expect("a revision") >= before + 1_000_000_000, "{after}");
     assert_has(&cluster, 0, &written.names).await;

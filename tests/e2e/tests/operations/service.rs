@@ -134,7 +134,7 @@ async fn systemd_does_not_restart_a_removed_master() -> Result<()> {
     ensure!(service.restarts(killed.0.wait()?), "a killed master is restarted");
     let mut leaving = Unit::start(&line, &path)?;
     wait_for_notification(&socket, &["READY=1", "m3 serves"])?;
-    cluster.ctl(&["remove", "m3"])?;
+    cluster.ctl(&["remove", "m3", "--yes"])?;
     let left = leaving.0.wait()?;
     ensure!(
         left.success() && !service.restarts(left),

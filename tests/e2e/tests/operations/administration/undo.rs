@@ -2,6 +2,8 @@
 
 #[path = "accidents.rs"]
 mod accidents;
+#[path = "defaults.rs"]
+mod defaults;
 #[path = "markers.rs"]
 mod markers;
 #[path = "saved_files.rs"]

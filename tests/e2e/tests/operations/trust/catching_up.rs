@@ -54,7 +54,7 @@ async fn no_list_is_short_and_no_revoked_certificate_counts() -> Result<()> {
             .await?
             .ok()?;
     }
-    trireme(&cluster, "certs revoke --user=eve")?;
+    trireme(&cluster, "certs revoke --yes --user=eve")?;
     let as_informer = format!("{CONFIG_MAPS}?resourceVersion=0&labelSelector=kept");
     let list = async { first(async || cluster.client(2).await).await.get(&as_informer).await };
     let api =

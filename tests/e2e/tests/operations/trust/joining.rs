@@ -188,7 +188,7 @@ async fn a_token_admits_one_machine_which_may_ask_again() -> Result<()> {
         Ok(join(1, name, key).await?.is_ok_and(|answer| answer.ca_key_pem.contains("PRIVATE KEY")))
     };
     eventually("the same machine gets its answer", again).await?;
-    cluster.ctl(&["remove", name])?;
+    cluster.ctl(&["remove", name, "--yes"])?;
     assert_eq!(join(2, name, key).await?, denied, "after its removal");
     Ok(())
 }

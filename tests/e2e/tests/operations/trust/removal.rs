@@ -111,7 +111,7 @@ impl PeerPort {
 
 /// Removes a master, and waits until it has ended.
 async fn remove(cluster: &Cluster, name: &str) -> Result<()> {
-    cluster.ctl(&["remove", name])?;
+    cluster.ctl(&["remove", name, "--yes"])?;
     eventually("it is no member", async || Ok(members(cluster)?.iter().all(|m| m["name"] != name)))
         .await?;
     cluster.local(&["stop", name]).map(drop)
@@ -267,7 +267,7 @@ async fn revocations_and_certificates_outlast_a_rolling_upgrade() -> Result<()> 
     };
     restart("m1", &Build::current())?;
     assert_eq!(code(&cluster, 0, "jane/jane", "/api").await?, 200);
-    trireme(&cluster, &format!("certs revoke --user=jane --server={}", cluster.api(0)))?;
+    trireme(&cluster, &format!("certs revoke --yes --user=jane --server={}", cluster.api(0)))?;
     for master in 0..3 {
         refused(&cluster, master, "jane/jane").await?;
     }

@@ -65,7 +65,7 @@ async fn a_revocation_is_in_force_on_every_master_and_port() -> Result<()> {
     let serial = shown.trim_end().rsplit(' ').next().context("a serial")?;
     trireme(
         &cluster,
-        &format!("certs revoke a/ann.crt --serial={} --user=eve", serial.to_uppercase()),
+        &format!("certs revoke --yes a/ann.crt --serial={} --user=eve", serial.to_uppercase()),
     )?;
     for (watch, client, mut etcd, mut grpc) in open {
         ended(watch).await?;
@@ -95,7 +95,7 @@ async fn a_revocation_is_in_force_on_every_master_and_port() -> Result<()> {
         ("--serial=xyz", "no serial number"),
         ("--user=", "1 to 1024 bytes"),
     ] {
-        let said = trireme(&cluster, &format!("certs revoke {line}"))
+        let said = trireme(&cluster, &format!("certs revoke --yes {line}"))
             .err()
             .context("a refusal")?
             .to_string();
@@ -117,7 +117,7 @@ async fn revocations_are_restored_from_a_backup() -> Result<()> {
     let old = Cluster::up(3, 0)?;
     let (jane, joe) =
         (administrator(&old, "jane", "people")?, administrator(&old, "joe", "people")?);
-    trireme(&old, "certs revoke people/jane.crt")?;
+    trireme(&old, "certs revoke --yes people/jane.crt")?;
     old.local(&["remove", "m3"])?;
     eventually("m3 is revoked", async || Ok(revocations(&old)?.len() == 2)).await?;
     trireme(&old, "snapshot save backup --dir=.")?;
@@ -149,7 +149,7 @@ async fn a_master_with_a_revoked_certificate_is_sent_nothing() -> Result<()> {
     let peer_port = cluster.etcd(2).port() + 10;
     let before = connections_to(peer_port)?;
     assert!(!before.is_empty(), "the leader sends to m3");
-    trireme(&cluster, &format!("certs revoke m3/tls/peer.crt --server={}", cluster.api(0)))?;
+    trireme(&cluster, &format!("certs revoke --yes m3/tls/peer.crt --server={}", cluster.api(0)))?;
     let deadline = Instant::now() + CLOSE_LIMIT;
     eventually("m3 is cut off", async || Ok(code(&cluster, 2, "admin", "/readyz").await? != 200))
         .await?;
@@ -217,7 +217,7 @@ async fn an_expired_node_certificate_is_good_for_its_renewal_alone() -> Result<(
         eventually("the Node exists", async || Ok(code(&cluster, 0, "admin", path).await? == 200))
             .await?;
     }
-    trireme(&cluster, "certs revoke --user=system:node:node-2")?;
+    trireme(&cluster, "certs revoke --yes --user=system:node:node-2")?;
     for (node, group, issuer, expected) in [
         ("node-1", "system:masters", &own, 401),
         ("node-1", "system:nodes", &forged, 401),
@@ -278,8 +278,10 @@ async fn a_removed_node_loses_its_certificate_and_its_tunnel() -> Result<()> {
     assert_eq!(ask(None).await?, false);
 
     let mut command = tokio::process::Command::new(binary());
-    let removal =
-        command.args(["cluster", "remove-node", "node-1", "--dir"]).arg(cluster.dir()).output();
+    let removal = command
+        .args(["cluster", "remove-node", "node-1", "--yes", "--dir"])
+        .arg(cluster.dir())
+        .output();
     let (answer, removed) = tokio::join!(ask(Some(false)), removal);
     assert!(answer? == true && removed?.status.success());
     // The master closes a silent tunnel too, but only after half a minute.
@@ -289,7 +291,7 @@ async fn a_removed_node_loses_its_certificate_and_its_tunnel() -> Result<()> {
     refused(&cluster, 0, NODE).await?;
     assert_eq!(code(&cluster, 0, "admin", PATH).await?, 404);
     other.get("/api/v1/nodes/node-2").await?.ok()?;
-    assert!(cluster.ctl(&["remove-node", "node-1"])?.contains("there is no such Node"));
+    assert!(cluster.ctl(&["remove-node", "node-1", "--yes"])?.contains("there is no such Node"));
     trireme(&cluster, "certs issue --authority=pki --admin=unused --node=node-1=again")?;
     assert_eq!(code(&cluster, 0, "again/node-1", "/api").await?, 200);
     Ok(())
