@@ -12,9 +12,10 @@ use axum::response::{IntoResponse, Response};
 use super::attempt_scope;
 use crate::audit::record::Record;
 use crate::audit::{annotate, annotations};
+use crate::authentication::watch_token::WatchToken;
 use crate::authorization::read_barrier::{Freshness, ReadBarrier, record_confirmation};
 use crate::authorization::request_info::RequestInfo;
-use crate::authorization::watch_permit::WatchPermit;
+use crate::authorization::watch_permit::{WatchPermit, WatchRight};
 use crate::authorization::{self, Attributes, Decision, streams};
 use crate::flow_control::seat::Classification;
 use crate::request::allowance::RequestMemory;
@@ -192,19 +193,29 @@ impl Filters<'_> {
             request = Box::pin(record.read_request(request)).await?;
         }
 
-        if self.attributes.verb != "watch"
-            || authorization::is_always_allowed(self.api, &identity, self.attributes)
-        {
+        let Some(permit) = self.watch_permit(&identity, &request) else {
             return route(identity, request).await;
+        };
+        request.extensions_mut().insert(permit.clone());
+        let response = route(identity, request).await?;
+        let is_stream = response.status() == http::StatusCode::OK;
+        Ok(if is_stream { response.map(|events| permit.guard(events)) } else { response })
+    }
+
+    /// `None` for other requests, and for a watch that nothing stored can end.
+    fn watch_permit(&self, identity: &Identity, request: &Request) -> Option<WatchPermit> {
+        if self.attributes.verb != "watch" {
+            return None;
         }
-        let permit = WatchPermit {
+        let needs_right = !authorization::is_always_allowed(self.api, identity, self.attributes);
+        let right = needs_right.then(|| WatchRight {
             api: self.api.clone(),
             identity: identity.clone(),
             path: self.path.to_owned(),
-            query: query_of(&request).to_owned(),
-        };
-        request.extensions_mut().insert(permit.clone());
-        Ok(permit.guard(route(identity, request).await?))
+            query: query_of(request).to_owned(),
+        });
+        let token = WatchToken::of(self.api, request.extensions());
+        (right.is_some() || token.is_some()).then_some(WatchPermit { right, token })
     }
 
     /// The decision from this member's unconfirmed state, if it allows a tenant's request.

@@ -25,6 +25,7 @@ pub use crate::authentication::oidc::configuration::{
     ActiveAuthentication, AnonymousChanged, AuthenticationConfiguration,
 };
 pub use crate::authentication::static_tokens::StaticTokens;
+pub use crate::authentication::watch_token::WatchToken;
 pub use crate::authorization::abac::AbacPolicy;
 pub use crate::authorization::authorizers::{Authorizer, Authorizers, WebhookAuthorizer};
 pub use crate::authorization::configuration::read_authorizers;

@@ -11,6 +11,7 @@ use base64::engine::general_purpose::STANDARD;
 use raft_state::Snapshot;
 
 use super::token_check::{Bearer, TokenCheck, TokenError};
+use super::validity::Validity;
 use crate::Identity;
 use crate::access::ttl_cache::fingerprint;
 use crate::storage::cached_forms;
@@ -30,15 +31,22 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
     let key = SECRET.key("kube-system", &format!("bootstrap-token-{id}"));
     let now_us = check.api.now_us();
     let find = |snapshot: &Snapshot| {
-        identity(&cached_forms::decoded(snapshot.get(key.as_bytes())?), id, secret, now_us)
+        let entry = snapshot.get(key.as_bytes())?;
+        let (identity, until_us) = bearer(&cached_forms::decoded(entry), id, secret, now_us)?;
+        Some((identity, Validity { objects: vec![entry.clone()], until_us }))
     };
-    let identity = check.look_up(find).await?.ok_or(TokenError::Foreign)?;
+    let (identity, validity) = check.look_up(find).await?.ok_or(TokenError::Foreign)?;
+    check.validity = validity;
     check.accept_for_api(identity)
 }
 
-fn identity(stored: &Value, id: &str, secret: &str, now_us: i64) -> Option<Identity> {
+/// The user of a valid token, and its expiry if it has one.
+fn bearer(stored: &Value, id: &str, secret: &str, now_us: i64) -> Option<(Identity, Option<i64>)> {
     let data = |key| String::from_utf8(STANDARD.decode(text(&stored["data"], key)).ok()?).ok();
-    let expiration = data("expiration")?;
+    let expires_at_us = match data("expiration")?.as_str() {
+        "" => None,
+        time => Some(api_kinds::time::parse(time)?),
+    };
     let extra_groups = data("auth-extra-groups")?;
     let mut groups: BTreeSet<&str> =
         extra_groups.split(',').filter(|group| !group.is_empty()).collect();
@@ -48,7 +56,7 @@ fn identity(stored: &Value, id: &str, secret: &str, now_us: i64) -> Option<Ident
         && data("token-id")? == id
         && fingerprint(data("token-secret")?.as_bytes()) == fingerprint(secret.as_bytes())
         && data("usage-bootstrap-authentication")? == "true"
-        && (expiration.is_empty() || now_us < api_kinds::time::parse(&expiration)?)
+        && expires_at_us.is_none_or(|at_us| now_us < at_us)
         && groups
             .iter()
             .all(|group| group.strip_prefix(GROUP).is_some_and(|rest| rest.starts_with(':')));
@@ -58,5 +66,5 @@ fn identity(stored: &Value, id: &str, secret: &str, now_us: i64) -> Option<Ident
 
     groups.insert(GROUP);
     let groups = groups.into_iter().map(str::to_owned).collect();
-    Some(Identity::new(format!("system:bootstrap:{id}"), groups))
+    Some((Identity::new(format!("system:bootstrap:{id}"), groups), expires_at_us))
 }

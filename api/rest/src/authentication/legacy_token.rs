@@ -47,14 +47,17 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
 
     let encoded = STANDARD.encode(check.token);
     let find = |snapshot: &Snapshot| {
-        let live = |kind: &Kind, name| {
-            let object = cached_forms::decoded(snapshot.get(kind.key(namespace, name).as_bytes())?);
+        let mut objects = Vec::new();
+        let mut live = |kind: &Kind, name| {
+            let entry = snapshot.get(kind.key(namespace, name).as_bytes())?;
+            objects.push(entry.clone());
+            let object = cached_forms::decoded(entry);
             (!has(&object["metadata"], "deletionTimestamp")).then_some(object)
         };
         let is_valid = live(&SECRET, secret)?["data"]["token"] == encoded.as_str()
             && live(&SERVICE_ACCOUNT, account)?["metadata"]["uid"] == uid;
-        is_valid.then(|| Identity::of_account(namespace, account, uid))
+        is_valid.then_some(objects)
     };
-    let identity = check.look_up(find).await?.ok_or(TokenError::Invalidated)?;
-    check.accept_for_api(identity)
+    check.validity.objects = check.look_up(find).await?.ok_or(TokenError::Invalidated)?;
+    check.accept_for_api(Identity::of_account(namespace, account, uid))
 }

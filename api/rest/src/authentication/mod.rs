@@ -13,6 +13,8 @@ mod service_account;
 pub(crate) mod state;
 pub(crate) mod static_tokens;
 pub(crate) mod token_check;
+mod validity;
+pub(crate) mod watch_token;
 mod webhook;
 
 pub(crate) use impersonation::impersonate;

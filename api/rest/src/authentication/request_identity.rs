@@ -9,6 +9,7 @@ use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use super::bearer_token;
 use super::front_proxy::{self, FrontProxy};
 use super::token_check::TokenError;
+use super::watch_token::AcceptedToken;
 use crate::authorization::read_barrier::ReadBarrier;
 use crate::{Api, Identity, Status};
 
@@ -17,8 +18,8 @@ use crate::{Api, Identity, Status};
 const TOKEN_PROTOCOL: &str = "base64url.bearer.authorization.k8s.io.";
 
 /// The user that a front proxy, the client certificate or the bearer token names, in this order of
-/// precedence. `None` without credentials. The token is removed from the request, so that no proxy
-/// passes it on.
+/// precedence. `None` without credentials. The token moves from the headers to an extension, so
+/// that no proxy passes it on.
 ///
 /// # Errors
 /// 401 for an invalid token. 503 when the store cannot be read: the token may well be valid, and a
@@ -46,7 +47,9 @@ pub(crate) async fn authenticate(
     }
 
     let Some(token) = token else { return Ok(None) };
-    authenticate_token(api, &token, barrier).await.map(Some)
+    let identity = authenticate_token(api, &token, barrier).await?;
+    request.extensions_mut().insert(AcceptedToken(token.into()));
+    Ok(Some(identity))
 }
 
 /// The bearer of a token for the API.

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_kinds::Kind;
 use api_kinds::core::node::NODE;
 use api_kinds::core::secret::SECRET;
 use api_kinds::core::service_account::SERVICE_ACCOUNT;
 use api_kinds::pod::POD;
-use raft_state::{Entry, Snapshot};
+use raft_state::Snapshot;
 
 use super::token_check::{Bearer, TokenCheck, TokenError};
+use super::validity::Validity;
 use crate::Identity;
 use crate::storage::cached_forms;
 use crate::token::claims::{Claims, Reference};
@@ -36,16 +36,16 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
 
     // A first attempt skips the read barrier: the store verifies these objects with the write.
     if let Some(attempt) = &mut check.barrier.first_attempt
-        && let Some(objects) = bound_objects(&check.api.store.snapshot(), &claims, now_s)
+        && let Some(Validity { objects, .. }) =
+            validity(&check.api.store.snapshot(), &claims, now_s)
     {
-        attempt.rest_on_token(check.token, objects.into_iter());
+        attempt.rest_on_token(check.token, objects.iter().map(Arc::as_ref));
         return Ok((identity(&claims), audiences));
     }
 
-    let found = check
-        .look_up(|snapshot| bound_objects(snapshot, &claims, now_s).map(|_| identity(&claims)))
-        .await?;
-    Ok((found.ok_or(TokenError::Invalidated)?, audiences))
+    let found = check.look_up(|snapshot| validity(snapshot, &claims, now_s)).await?;
+    check.validity = found.ok_or(TokenError::Invalidated)?;
+    Ok((identity(&claims), audiences))
 }
 
 fn verified_claims(check: &TokenCheck<'_>) -> Option<Arc<Claims>> {
@@ -57,20 +57,8 @@ fn verified_claims(check: &TokenCheck<'_>) -> Option<Arc<Claims>> {
     })
 }
 
-/// The objects that a token is bound to; `None` unless all of them still exist.
-fn bound_objects<'a>(
-    snapshot: &'a Snapshot,
-    claims: &Claims,
-    now_s: i64,
-) -> Option<Vec<&'a Entry>> {
-    let existing = |(kind, wanted): (&Kind, &Reference)| {
-        let entry = snapshot.get(kind.key(&claims.namespace, &wanted.name).as_bytes())?;
-        let metadata = &cached_forms::decoded(entry)["metadata"];
-        let deleted_at = metadata["deletionTimestamp"].as_str().and_then(api_kinds::time::parse);
-        let is_live = deleted_at.is_none_or(|at_us| at_us / 1_000_000 + LEEWAY_S >= now_s);
-        (metadata["uid"] == wanted.uid.as_str() && is_live).then_some(&**entry)
-    };
-
+/// The objects that a token is bound to, and when it ends; `None` unless all of them still exist.
+fn validity(snapshot: &Snapshot, claims: &Claims, now_s: i64) -> Option<Validity> {
     // In a pod's token, the node is only information.
     let bound_node = if claims.pod.is_none() { claims.node.as_ref() } else { None };
     let references = [
@@ -79,11 +67,26 @@ fn bound_objects<'a>(
         (&SECRET, claims.secret.as_ref()),
         (&NODE, bound_node),
     ];
-    references
-        .into_iter()
-        .filter_map(|(kind, reference)| Some((kind, reference?)))
-        .map(existing)
-        .collect()
+
+    let mut objects = Vec::new();
+    let mut ends_at_s = claims.expires_at_s;
+    for (kind, wanted) in references {
+        let Some(wanted) = wanted else { continue };
+        let entry = snapshot.get(kind.key(&claims.namespace, &wanted.name).as_bytes())?;
+        let metadata = &cached_forms::decoded(entry)["metadata"];
+        if metadata["uid"] != wanted.uid.as_str() {
+            return None;
+        }
+        if let Some(at_us) = metadata["deletionTimestamp"].as_str().and_then(api_kinds::time::parse)
+        {
+            ends_at_s = ends_at_s.min(at_us / 1_000_000);
+        }
+        objects.push(entry.clone());
+    }
+
+    let refused_from_s = ends_at_s.saturating_add(LEEWAY_S + 1);
+    let until_us = Some(refused_from_s.saturating_mul(1_000_000));
+    (now_s < refused_from_s).then_some(Validity { objects, until_us })
 }
 
 fn identity(claims: &Claims) -> Identity {

@@ -4,7 +4,8 @@
 use raft_state::Snapshot;
 use raft_state::store::ReadError;
 
-use crate::access::ttl_cache::Fingerprint;
+use super::validity::Validity;
+use crate::access::ttl_cache::{Fingerprint, fingerprint};
 use crate::authorization::read_barrier::ReadBarrier;
 use crate::{Api, Identity};
 
@@ -25,6 +26,8 @@ pub(crate) enum TokenError {
     /// Refused by the webhook, or by the checks of an OIDC token.
     #[error("{0}")]
     Refused(String),
+    #[error("the token webhook failed: {0}")]
+    WebhookFailed(String),
     #[error("cannot look up what the token is bound to: {0}")]
     Unverifiable(#[from] ReadError),
 }
@@ -40,9 +43,21 @@ pub(super) struct TokenCheck<'a> {
     /// The wanted audiences. Empty means the API's own.
     pub(super) audiences: &'a [String],
     pub(super) barrier: &'a mut ReadBarrier,
+    /// Set by the authenticator that accepts the token.
+    pub(super) validity: Validity,
 }
 
-impl TokenCheck<'_> {
+impl<'a> TokenCheck<'a> {
+    pub(super) fn new(
+        api: &'a Api,
+        token: &'a str,
+        audiences: &'a [String],
+        barrier: &'a mut ReadBarrier,
+    ) -> Self {
+        let fingerprint = fingerprint(token.as_bytes());
+        Self { api, token, fingerprint, audiences, barrier, validity: Validity::default() }
+    }
+
     /// Looks for what makes the token valid, in a state that is current enough for either answer.
     pub(super) async fn look_up<T>(
         &mut self,

@@ -4,6 +4,7 @@ use api_types::authentication::{TokenReview, TokenReviewStatus};
 use api_types::{View, typed};
 
 use super::token_check::{Bearer, TokenCheck, TokenError};
+use super::validity::EXTERNAL_RECHECK_US;
 use crate::Identity;
 use crate::access::webhook;
 use crate::identity::texts;
@@ -27,7 +28,7 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
         .map(TokenReviewStatus::from_json)
         .map_err(|error| {
             tracing::warn!(%error, "the token webhook failed");
-            TokenError::Refused(format!("the token webhook failed: {error}"))
+            TokenError::WebhookFailed(error.to_string())
         })?;
 
     let user = status.user().username();
@@ -41,5 +42,6 @@ pub(super) async fn authenticate(check: &mut TokenCheck<'_>) -> Result<Bearer, T
     let returned: Vec<String> = texts(status.audiences()).collect();
     let found = if returned.is_empty() { &api_audiences } else { &returned };
     let audiences = check.shared_audiences(found, &api_audiences)?;
+    check.validity.until_us = Some(check.api.now_us() + EXTERNAL_RECHECK_US);
     Ok((Identity::described_by(user, status.user().json()), audiences))
 }

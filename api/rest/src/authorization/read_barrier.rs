@@ -43,6 +43,11 @@ impl ReadBarrier {
         Self { freshness, deadline, outcome: None, first_attempt: None }
     }
 
+    /// A barrier that never waits: for checks of a request that has already been admitted.
+    pub(crate) fn passed(deadline: Instant) -> Self {
+        Self { outcome: Some(Ok(())), ..Self::new(Freshness::Linearizable, deadline) }
+    }
+
     /// Waits until this member's state is current enough to allow the request.
     pub(crate) async fn before_allowing(&mut self, api: &Api) -> Result<(), ReadError> {
         match self.freshness {

@@ -1,26 +1,34 @@
-//! The permit of an open watch: the watch ends when its user loses the right to it. kube-apiserver
-//! lets it run on.
+//! The permit of an open watch: the watch ends when its user loses the right to it, or its token
+//! ends. kube-apiserver lets it run on.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use axum::body::Body;
-use axum::response::Response;
 use futures::StreamExt;
-use http::{Method, StatusCode};
+use http::Method;
 use tokio::sync::watch;
 
 use super::chain::{authorize, with_policy};
 use super::request_info::RequestInfo;
+use crate::authentication::watch_token::WatchToken;
 use crate::{Api, Identity};
 
 /// How often one task looks for changes of the policy on behalf of all watches: well within the
 /// promised second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What is needed to authorize a watch again. It is an extension of the request.
+/// What keeps a watch open. It is an extension of the request.
 #[derive(Clone)]
 pub(crate) struct WatchPermit {
+    /// `None` for a user who needs no role, such as an administrator.
+    pub(crate) right: Option<WatchRight>,
+    pub(crate) token: Option<WatchToken>,
+}
+
+/// What is needed to authorize a watch again.
+#[derive(Clone)]
+pub(crate) struct WatchRight {
     pub(crate) api: Arc<Api>,
     pub(crate) identity: Identity,
     pub(crate) path: String,
@@ -28,12 +36,23 @@ pub(crate) struct WatchPermit {
 }
 
 impl WatchPermit {
-    /// Waits until the watch is forbidden. Without a permit, as for administrators, it never
-    /// returns.
-    pub(crate) async fn revoked(permit: Option<Self>) {
-        let Some(Self { api, identity, path, query }) = permit else {
-            return std::future::pending().await;
-        };
+    /// Ends a watch's events when the permit is revoked. Each chunk stays in one piece.
+    pub(crate) fn guard(self, events: Body) -> Body {
+        let mut chunks = events.into_data_stream().boxed();
+        if let Some(token) = self.token {
+            chunks = token.guard(chunks);
+        }
+        if let Some(right) = self.right {
+            chunks = chunks.take_until(right.revoked()).boxed();
+        }
+        Body::from_stream(chunks)
+    }
+}
+
+impl WatchRight {
+    /// Waits until the watch is forbidden.
+    async fn revoked(self) {
+        let Self { api, identity, path, query } = self;
         let info = RequestInfo::new(&Method::GET, &path, &query);
         let mut changes = policy_changes(&api);
         while changes.changed().await.is_ok() {
@@ -42,16 +61,6 @@ impl WatchPermit {
                 return;
             }
         }
-    }
-
-    /// Ends the stream of a response when the permit is revoked.
-    pub(crate) fn guard(self, response: Response) -> Response {
-        if response.status() != StatusCode::OK {
-            return response;
-        }
-        response.map(|body| {
-            Body::from_stream(body.into_data_stream().take_until(Self::revoked(Some(self))))
-        })
     }
 }
 

@@ -63,7 +63,7 @@ pub(crate) async fn serve(
         parts.headers.get(header::SEC_WEBSOCKET_KEY).map_or(&[], |key| key.as_bytes()),
     );
 
-    let events = match begin(&api, &context, name, query, format).await? {
+    let mut events = match begin(&api, &context, name, query, format).await? {
         WatchStart::Refused(event) => Body::from(event),
         WatchStart::Watcher(watcher) => {
             Body::from_stream(stream::unfold(watcher, |mut watcher| async move {
@@ -71,12 +71,14 @@ pub(crate) async fn serve(
             }))
         }
     };
+    if let Some(permit) = parts.extensions.get::<WatchPermit>() {
+        events = permit.clone().guard(events);
+    }
     // Events count against the client's memory. Each stays in one piece, to become one message.
     let account = api.tenants.current();
     let events = Delivery::paced(events, account.empty(MemoryStage::Work)).unsplit();
 
     let open_request = allowance::current();
-    let permit = parts.extensions.get::<WatchPermit>().cloned();
     let upgrade = hyper::upgrade::on(http::Request::from_parts(parts, ()));
     tokio::spawn(async move {
         let _counted_until_the_end = open_request;
@@ -92,7 +94,6 @@ pub(crate) async fn serve(
         let watch = pin!(async {
             tokio::select! {
                 _ = run(socket, events, format.encoding) => {}
-                () = WatchPermit::revoked(permit) => {}
                 () = account.evicted() => {}
             }
         });

@@ -9,6 +9,7 @@ use api_kinds::accessors::text;
 use super::configuration::{Issuer, Provider};
 use super::mapping::strings;
 use crate::authentication::token_check::{Bearer, TokenCheck, TokenError};
+use crate::authentication::validity::EXTERNAL_RECHECK_US;
 use crate::outbound::Endpoint;
 use crate::token::jwt::Unverified;
 use crate::{Api, Identity};
@@ -41,7 +42,17 @@ pub(in crate::authentication) async fn authenticate(
     } else {
         Err("failed to verify signature".to_owned())
     };
-    check.accept_for_api(identity.map_err(|why| TokenError::Refused(format!("oidc: {why}")))?)
+    let identity = identity.map_err(|why| TokenError::Refused(format!("oidc: {why}")))?;
+
+    // The token is valid at `exp` itself.
+    let refused_from_us = (seconds(&token.claims["exp"]).unwrap_or_default() * 1e6 + 1.0) as i64;
+    check.validity.until_us = Some(refused_from_us.min(api.now_us() + EXTERNAL_RECHECK_US));
+    check.accept_for_api(identity)
+}
+
+/// A time in a claim. Some issuers write numbers as text.
+fn seconds(claim: &Value) -> Option<f64> {
+    claim.as_f64().or_else(|| claim.as_str()?.parse().ok())
 }
 
 fn identity(provider: &Provider, claims: &Value, now_s: f64) -> Result<Identity, String> {
@@ -51,13 +62,10 @@ fn identity(provider: &Provider, claims: &Value, now_s: f64) -> Result<Identity,
         return Err(format!("expected audience in {wanted:?} got {found:?}"));
     }
 
-    // Some issuers write numbers as text.
-    let seconds =
-        |claim: &str| claims[claim].as_f64().or_else(|| claims[claim].as_str()?.parse().ok());
-    if seconds("exp").filter(|at_s| at_s.is_finite()).is_none_or(|at_s| at_s < now_s) {
+    if seconds(&claims["exp"]).filter(|at_s| at_s.is_finite()).is_none_or(|at_s| at_s < now_s) {
         return Err("token is expired".to_owned());
     }
-    if seconds("nbf").is_some_and(|at_s| at_s > now_s + LEEWAY_S) {
+    if seconds(&claims["nbf"]).is_some_and(|at_s| at_s > now_s + LEEWAY_S) {
         return Err("token is not valid yet".to_owned());
     }
 

@@ -12,6 +12,8 @@ mod node;
 mod oidc;
 mod rbac;
 mod secrets;
+mod tenants;
+mod watch_tokens;
 mod webhooks;
 
 use std::sync::Arc;

@@ -20,6 +20,7 @@ use http::{Request, Response};
 use parking_lot::Mutex;
 
 use super::server;
+use super::watch_tokens::START_S;
 
 const CONFIGURATION: &str = r#"
 apiVersion: apiserver.config.k8s.io/v1
@@ -103,6 +104,24 @@ async fn an_id_token_is_checked_and_mapped_to_a_user() {
         [user(&new, "ES256", &claims).await, user(&old, "ES256", &claims).await],
         [expected, Value::Null]
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_ends_when_its_id_token_expires() {
+    let key = key();
+    let published = documents(&key);
+    let issuer = Router::new().fallback(move || std::future::ready(Json(published.clone())));
+    let first = server(|access| {
+        access.authentication = ActiveAuthentication::new(CONFIGURATION.parse().unwrap())
+    })
+    .await;
+    let server = first
+        .member(first.store.clone(), |config| config.dialer = Arc::new(InProcess(issuer)))
+        .await;
+
+    let claims = json!({"iss": "https://idp.test", "aud": "cluster", "exp": START_S + 100, "hd": "a", "email": "e", "roles": "x"});
+    let token = token(&key, "ES256", &claims);
+    assert_eq!(server.for_watches().await.end_of_watch(&token).await, 100);
 }
 
 /// A network in which `cdn.test`, and no other host, is behind a proxy.

@@ -11,6 +11,7 @@ use api_rest::outbound::InProcess;
 use axum::{Json, Router};
 use parking_lot::Mutex;
 
+use super::watch_tokens::elapsed_s;
 use super::{DEFAULT, audit, server};
 use crate::server::Server;
 
@@ -117,4 +118,17 @@ async fn audit_events_reach_the_webhook_in_one_batch() {
     tokio::time::sleep(Duration::from_secs(2)).await;
     let events = &posted.lock()[0]["items"];
     assert_eq!([&events[0]["verb"], &events[1]["verb"]], ["get", "list"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_outlasts_a_failing_token_webhook_and_ends_with_its_refusal() {
+    let answer = |_: &Value| match elapsed_s() {
+        ..100 => json!({"status": {"authenticated": true, "user": {"username": "ann"}}}),
+        100..900 => json!("no review"),
+        _ => json!({"status": {"authenticated": false}}),
+    };
+    let (server, _) =
+        with_webhook(answer, |access, webhook| access.token_webhook = Some(webhook)).await;
+    let end_s = server.for_watches().await.end_of_watch("good").await;
+    assert!((900..=930).contains(&end_s), "{end_s}");
 }
