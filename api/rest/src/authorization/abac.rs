@@ -52,6 +52,9 @@ impl FromStr for AbacPolicy {
 
 impl AbacPolicy {
     pub(super) fn decide(&self, identity: &Identity, attributes: Attributes<'_>) -> Decision {
+        // A line cannot name a verb.
+        let attributes =
+            if attributes.includes_past_secrets() { Attributes::everything() } else { attributes };
         if self.0.iter().any(|rule| rule.applies_to(identity) && rule.allows(attributes)) {
             Decision::allow("")
         } else {

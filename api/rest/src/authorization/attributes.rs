@@ -2,6 +2,9 @@
 
 use api_kinds::Kind;
 
+/// The verb that shows a resource's past.
+pub(crate) const HISTORY: &str = "history";
+
 /// An action on a resource, or on a non-resource URL.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Attributes<'a> {
@@ -40,6 +43,11 @@ impl<'a> Attributes<'a> {
         }
     }
 
+    /// Every verb on every resource of the cluster: the rights of `cluster-admin`.
+    pub(crate) fn everything() -> Self {
+        Self { verb: "*", group: "*", version: "*", plural: "*", ..Self::default() }
+    }
+
     pub(crate) fn is_resource(&self) -> bool {
         self.path.is_empty()
     }
@@ -53,6 +61,16 @@ impl<'a> Attributes<'a> {
     pub(crate) fn is_write(&self) -> bool {
         let is_review = matches!(self.group, "authentication.k8s.io" | "authorization.k8s.io");
         self.is_resource() && !self.is_read() && !self.is_long_running() && !is_review
+    }
+
+    /// Whether it asks for past Secrets, also by a wildcard. No role gives them by accident: the
+    /// verb `*` includes this only for a user who may do [`Self::everything`].
+    pub(crate) fn includes_past_secrets(&self) -> bool {
+        self.verb == HISTORY
+            && matches!(
+                (self.group, self.plural, self.subresource),
+                ("" | "*", "secrets" | "*", "")
+            )
     }
 
     /// Whether the response is an open-ended stream.

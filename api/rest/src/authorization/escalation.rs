@@ -75,10 +75,11 @@ async fn check_role(
 ) -> Result<(), Status> {
     let name = role.metadata().name();
     let escalate = Attributes::of_kind("escalate", context.kind, "", &context.namespace, name);
+    let rules = Rule::all_of(role.json());
     if authorize(api, &context.identity, escalate, context.deadline).await.allowed {
-        return Ok(());
+        return check_past_secrets(api, context, name, escalate, &rules).await;
     }
-    check_held(api, context, name, &Rule::all_of(role.json()))?;
+    check_held(api, context, name, &rules)?;
 
     // An aggregation rule can collect any rule of the cluster.
     let aggregates =
@@ -96,13 +97,35 @@ async fn check_binding(api: &Api, context: &Context, binding: &RoleBinding) -> R
     let role = RoleRef::of(binding);
     let kind = if role.is_cluster_wide { &CLUSTER_ROLE } else { &ROLE };
     let bind = Attributes::of_kind("bind", kind, "", &context.namespace, &role.name);
-    if authorize(api, &context.identity, bind, context.deadline).await.allowed {
+    let may_bind = authorize(api, &context.identity, bind, context.deadline).await.allowed;
+
+    let name = binding.metadata().name();
+    let rules = with_policy(api, |rbac| rbac.role(&context.namespace, &role).map(<[Rule]>::to_vec));
+    if may_bind {
+        return check_past_secrets(api, context, name, bind, &rules.unwrap_or_default()).await;
+    }
+    let rules = rules.ok_or_else(|| Status::not_found(kind, &role.name))?;
+    check_held(api, context, name, &rules)
+}
+
+/// The history of Secrets is granted only by a user who holds it, or has the `exemption` across the
+/// cluster. In a namespace, the verb `*` on roles includes `escalate` and `bind`, so its holders
+/// could give themselves what `*` leaves out.
+async fn check_past_secrets(
+    api: &Api,
+    context: &Context,
+    name: &str,
+    exemption: Attributes<'_>,
+    granted: &[Rule],
+) -> Result<(), Status> {
+    let past_secrets: Vec<Rule> = granted.iter().filter_map(Rule::past_secrets).collect();
+    let cluster_wide = Attributes { namespace: "", ..exemption };
+    if past_secrets.is_empty()
+        || authorize(api, &context.identity, cluster_wide, context.deadline).await.allowed
+    {
         return Ok(());
     }
-
-    let rules = with_policy(api, |rbac| rbac.role(&context.namespace, &role).map(<[Rule]>::to_vec));
-    let rules = rules.ok_or_else(|| Status::not_found(kind, &role.name))?;
-    check_held(api, context, binding.metadata().name(), &rules)
+    check_held(api, context, name, &past_secrets)
 }
 
 /// Refuses the write unless the user holds every permission of `granted`.

@@ -5,6 +5,7 @@ use api_kinds::core::namespace::NAMESPACE;
 use raft_state::Revision;
 
 use super::table::{KeyParts, Table};
+use crate::authorization::attributes::HISTORY;
 use crate::authorization::{self, Attributes, chain};
 use crate::{Identity, Status};
 
@@ -46,7 +47,7 @@ impl Table<'_> {
     /// `get` is enough for one name. Without a name the history tells which objects there are, as
     /// `list` does.
     async fn check_read(&self, identity: &Identity, objects: Attributes<'_>) -> Result<(), Status> {
-        self.check(identity, "history", objects).await?;
+        self.check(identity, HISTORY, objects).await?;
         if !objects.name.is_empty() && self.check(identity, "get", objects).await.is_ok() {
             return Ok(());
         }
@@ -73,6 +74,6 @@ impl Table<'_> {
 pub(super) fn earlier_namespace(identity: &Identity, objects: Attributes<'_>) -> Status {
     let reason =
         "reading the history of a deleted namespace requires permission at the cluster scope";
-    let needed = Attributes { verb: "history", namespace: "", ..objects };
+    let needed = Attributes { verb: HISTORY, namespace: "", ..objects };
     authorization::forbidden(identity, needed, reason)
 }

@@ -11,6 +11,7 @@ use super::access::attributes;
 use super::changes::Selection;
 use super::table::{BATCH_ROWS, KeyParts, Table};
 use crate::authorization::Attributes;
+use crate::authorization::attributes::HISTORY;
 use crate::authorization::request_info::parameter;
 use crate::{Api, Identity, Status, response};
 
@@ -29,7 +30,7 @@ pub(crate) async fn serve(api: &Api, identity: &Identity, query: &str) -> Result
     let table = Table::current(api).await?;
     // Rights in a namespace are not enough: its administrators must not be able to remove their own
     // traces.
-    for verb in ["history", "purge"] {
+    for verb in [HISTORY, "purge"] {
         let cluster_wide = Attributes { namespace: "", ..attributes(parts, true) };
         table.check(identity, verb, cluster_wide).await?;
     }

@@ -38,7 +38,10 @@ pub(super) async fn serve(
     past.authorize(&identity, info.attributes()).await?;
 
     let (kind, custom) = resolve(api, &past, &resource).await?;
-    let has_path = matches!(resource.subresource, "" | "status")
+    // Otherwise a rule for `*/status` would show whole Secrets.
+    let has_status = kind.subresources.iter().any(|known| known.name == "status");
+    let has_path = (resource.subresource.is_empty()
+        || (resource.subresource == "status" && has_status))
         && (resource.namespace.is_empty() || kind.namespaced());
     if !has_path {
         return Err(Status::no_such_path());

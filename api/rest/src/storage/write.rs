@@ -57,8 +57,7 @@ fn exemption(api: &Api, context: &Context) -> Option<Exemption> {
         return Some(Exemption::Node);
     }
 
-    let everything =
-        Attributes { verb: "*", group: "*", version: "*", plural: "*", ..Attributes::default() };
+    let everything = Attributes::everything();
     let is_full = api.store.memory_usage().is_some_and(MemoryUsage::is_full);
     (is_full && allowed(api, &context.identity, everything)).then_some(Exemption::Administrator)
 }

@@ -120,7 +120,7 @@ async fn dispatch(args: &Args) -> Result<()> {
     let whole_namespace = Key::core("", namespace, "");
     let (key, resource) = named.pop().unwrap_or((whole_namespace, None));
     if args.at.is_none() {
-        if key.resource.is_empty() && lacks_history_verb(&cluster, namespace).await {
+        if key.resource.is_empty() && lacks_history_verb(&cluster, namespace, "*", "*").await {
             eprintln!(
                 "note: changes are shown only for resources on which a role gives you the verb \"history\""
             );
@@ -134,11 +134,16 @@ async fn dispatch(args: &Args) -> Result<()> {
     show_past(&cluster, args, &key, &path).await
 }
 
-/// Whether the user lacks the verb for some resources. A timeline leaves those out without an
-/// error.
-async fn lacks_history_verb(cluster: &Cluster, namespace: &str) -> bool {
+/// Whether the user lacks the verb for a resource, or with `*` for some. A timeline leaves those
+/// out without an error.
+pub(crate) async fn lacks_history_verb(
+    cluster: &Cluster,
+    namespace: &str,
+    group: &str,
+    resource: &str,
+) -> bool {
     let review = typed!(SelfSubjectAccessReview {
-        spec: { resource_attributes: { namespace, verb: "history", group: "*", resource: "*" } },
+        spec: { resource_attributes: { namespace, verb: "history", group, resource } },
     });
     let answer = cluster
         .client

@@ -1,5 +1,6 @@
 //! `trireme undo`: chooses changes, shows the plan, and converges on the state before them.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -15,6 +16,7 @@ use trireme_undo::change::{Change, Key, NAMESPACES, is_alive, is_terminating, me
 use trireme_undo::{Choice, Note, Undo, last_change, other_candidate};
 
 use crate::cluster::{Cluster, Extent, Query};
+use crate::history::lacks_history_verb;
 use crate::report::{print_differences, print_notes, print_plan};
 use crate::terminal::{confirm, escaped, local_time, print};
 
@@ -103,6 +105,9 @@ async fn undo(args: &Args) -> Result<()> {
     let retry_advice = announce(args, &changes);
     if args.to.is_some() || changes.iter().any(Change::is_deletion) {
         warn_of_excluded(&cluster).await?;
+    }
+    if args.to.is_some() || args.user.is_some() || changes.iter().any(Change::is_deletion) {
+        warn_of_hidden_secrets(&cluster, &changes).await;
     }
 
     let choice = Choice {
@@ -197,6 +202,22 @@ async fn warn_of_excluded(cluster: &Cluster) -> Result<()> {
         ));
     }
     Ok(())
+}
+
+/// Names the namespaces whose past Secrets the user may not see. A role with the verb `*` shows all
+/// else, so its holder would expect them back.
+async fn warn_of_hidden_secrets(cluster: &Cluster, changes: &[Change]) {
+    if !lacks_history_verb(cluster, "", "", "secrets").await {
+        return;
+    }
+    let namespaces: BTreeSet<&str> = changes.iter().map(|change| &*change.key.namespace).collect();
+    for namespace in namespaces {
+        if !namespace.is_empty() && lacks_history_verb(cluster, namespace, "", "secrets").await {
+            print(&format!(
+                "Warning: no Secret in {namespace} is restored: that needs a role with the verb \"history\" by name."
+            ));
+        }
+    }
 }
 
 /// Prints what is undone. Returns advice that chooses the same again: `10m` is another moment each

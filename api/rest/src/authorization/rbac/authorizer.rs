@@ -61,9 +61,16 @@ impl<'a> Rbac<'a> {
                 None => missing.push(role),
             }
         }
-        Decision::no_opinion(
-            not_found(&missing).map(|why| format!("RBAC: {why}")).unwrap_or_default(),
-        )
+
+        let mut why = not_found(&missing);
+        if attributes.includes_past_secrets() {
+            let as_administrator = self.decide(identity, Attributes::everything());
+            if as_administrator.allowed {
+                return as_administrator;
+            }
+            why.get_or_insert_with(|| "for Secrets, a rule must name this verb".to_owned());
+        }
+        Decision::no_opinion(why.map(|why| format!("RBAC: {why}")).unwrap_or_default())
     }
 
     /// All rules of a user in a namespace, and a message about bound roles that do not exist.

@@ -6,7 +6,7 @@ use api_json::Value;
 use api_types::rbac::{ClusterRole, PolicyRule};
 use api_types::{ListOf, View};
 
-use crate::authorization::attributes::Attributes;
+use crate::authorization::attributes::{Attributes, HISTORY};
 
 type Names = Box<[Box<str>]>;
 
@@ -64,13 +64,31 @@ impl Rule {
         };
         has(&self.groups, request.group)
             && has(&self.verbs, request.verb)
+            && (!request.includes_past_secrets() || self.names_verb(HISTORY))
             && self.resources.iter().any(|pattern| is_resource(pattern))
             && (self.names.is_empty() || self.names.iter().any(|name| &**name == request.name))
     }
 
     /// Its non-resource URLs, if it names this verb itself.
     pub(super) fn paths_with_verb(&self, verb: &str) -> &[Box<str>] {
-        if self.verbs.iter().any(|own| &**own == verb) { &self.paths } else { &[] }
+        if self.names_verb(verb) { &self.paths } else { &[] }
+    }
+
+    fn names_verb(&self, verb: &str) -> bool {
+        self.verbs.iter().any(|own| &**own == verb)
+    }
+
+    /// The part of the rule that gives the history of Secrets.
+    pub(crate) fn past_secrets(&self) -> Option<Self> {
+        let name = self.names.first().map_or("", |name| &**name);
+        let asked = Attributes { verb: HISTORY, plural: "secrets", name, ..Attributes::default() };
+        self.allows(&asked).then(|| Self {
+            verbs: one(HISTORY),
+            groups: one(asked.group),
+            resources: one(asked.plural),
+            names: self.names.clone(),
+            ..Self::default()
+        })
     }
 
     pub(crate) fn is_about_resources(&self) -> bool {

@@ -1,6 +1,8 @@
 //! The history of objects: the list of changes, the API at a past moment, rights, bounds and
 //! purges.
 
+mod secrets;
+
 use std::sync::Arc;
 use std::time::Duration;
 
