@@ -12,6 +12,8 @@ from cluster import BINARY, NODES, Cluster, wait_for
 from traffic import Host
 
 PORT = 8080
+# The label of a namespace whose pods may have access to their machine.
+PRIVILEGED = {"pod-security.kubernetes.io/enforce": "privileged"}
 
 
 @contextlib.contextmanager
@@ -57,6 +59,9 @@ class Case(unittest.TestCase):
         self.api.create(f"namespaces/{self.api.namespace}")
         self.addCleanup(self.api.delete, f"namespaces/{self.api.namespace}")
         wait_for("the namespace's account", lambda: self.api.get("serviceaccounts/default"))
+
+    def allow_host_access(self) -> None:
+        self.api.patch(f"namespaces/{self.api.namespace}", metadata={"labels": PRIVILEGED})
 
     def pod(self, name, node, app=None, **container):
         return start_pod(self.cluster, self.api, name, node, app, **container)

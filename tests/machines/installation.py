@@ -23,6 +23,7 @@ grep trireme /etc/passwd /etc/group || true
 ip -brief link | grep -o '^[^ @]*'; /media/runtime/bin/nft list tables; pgrep -l 'trireme|containerd|pause|nginx' || true"""
 # Checks that `trireme uninstall` has left a master's backups and their owner, and removes both.
 DISCARD_BACKUPS = "ls /var/backups/trireme/continuous/*.backup; rm -r /var/backups/trireme; /usr/sbin/userdel trireme"
+ALLOW_HOST_ACCESS = "kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged"
 # A client as in a pod: it has a token, and the CA of its start. It asks the next master only when it cannot connect (7, 35).
 CLIENT = """
 while [ ! -e /var/lib/client/stop ]; do

@@ -10,7 +10,7 @@ import subprocess
 import time
 from pathlib import Path
 
-from case import running_cluster
+from case import PRIVILEGED, running_cluster
 from cluster import BINARY, NODES, Cluster, start_time, wait_for
 
 CORE = "/api/v1/namespaces/default"
@@ -36,13 +36,14 @@ class Nodes(Cluster):
     @classmethod
     @contextlib.contextmanager
     def running(cls, **options):
-        """A new cluster whose nodes are ready."""
+        """A new cluster whose nodes are ready. Pods of the default namespace may have access to their machine."""
         with running_cluster(["pause", "busybox", "nginx"], **options) as cluster:
             cluster.define("proxy", "lan", "kubectl", "proxy", f"--unix-socket={cluster.folder}/api")
             with socket.socket(socket.AF_UNIX) as connection:
                 wait_for("kubectl proxy", lambda: connection.connect_ex(f"{cluster.folder}/api") == 0)
             nodes = cls(cluster.folder)
             nodes.until("serviceaccounts/default", bool)
+            nodes.call("PATCH", CORE, {"metadata": {"labels": PRIVILEGED}})
             yield nodes
 
     def request(self, method, path, body=None):

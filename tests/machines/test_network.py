@@ -122,6 +122,7 @@ class DualStackOverVxlan(Case):
                 self.reaches(client, node.ip, 2380, "refused")
 
     def test_host_ports(self):
+        self.allow_host_access()
         ports = [{"containerPort": PORT, "hostPort": 81}, {"containerPort": PORT, "hostPort": 82, "hostIP": "127.0.0.1"}]
         pod = self.pod("a", "n1", ports=ports)
         self.assertEqual(self.lan.call(self.n1.ip, 81), ("a", LAN))
@@ -238,6 +239,7 @@ class DualStackOverVxlan(Case):
         self.eventually(lambda: "192.0.2." in self.cluster.shell("n1", "ip address; ip route; ip neighbour"), False)
 
     def test_udp_flows_from_before_reach_a_host_port(self):
+        self.allow_host_access()
         gateway = self.api.get("nodes/n1", "spec.podCIDR").replace("0/24", "1")
         flows = [self.n1.connect(address, 83, SOCK_DGRAM, 0.5) for address in (self.n1.ip, gateway, "127.0.0.1")]
         self.assertEqual({greet(flow)[0] for flow in flows}, {"refused"})
@@ -304,6 +306,7 @@ class HostGateway(Case):
     options = {"agent_flags": ["--pod-network=host-gw"], "server_flags": ["--service-node-port-range=8100-8199"]}
 
     def test_routes_balancers_and_cleanup(self):
+        self.allow_host_access()
         a, web = self.pod("a", "n1"), self.pod("web", "n2")
         self.assertEqual(a.call(web.ip, PORT), ("web", a.ip))
         self.assertIn(f"via {self.n2.ip} dev eth0", self.cluster.shell("n1", f"ip route get {web.ip}"))

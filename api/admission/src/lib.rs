@@ -21,6 +21,8 @@ mod tests;
 
 pub use admin_access::validate_admin_access;
 pub use chain::{Chain, ChainError};
+pub use plugins::SERVICE_TRAFFIC;
 pub use pod::mounted_secrets;
+pub use pod_security::{default_rule, pod_sources};
 pub use review::{Cluster, Operation, Outcome, Permission, Refusal, Review};
 pub use settings_error::SettingsError;

@@ -63,8 +63,8 @@ pub enum Operation {
 /// The stored objects, at one revision. The namespace of cluster-wide kinds is empty.
 pub trait Cluster {
     fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value>;
-    /// The first `max` objects of a namespace, by name. They are decoded one at a time: all of them
-    /// may not fit into memory.
+    /// The first `max` objects of a namespace, or without one of all, by name. They are decoded one
+    /// at a time: all of them may not fit into memory.
     fn list(
         &self,
         kind: &Kind,
@@ -111,8 +111,8 @@ pub struct Outcome {
 /// A permission beyond the one for the request itself, in the API group of the request.
 #[derive(Debug)]
 pub struct Permission {
-    /// For example `approve`.
-    pub verb: &'static str,
+    /// For example `approve`. The permission for one of them is enough.
+    pub verbs: Vec<&'static str>,
     /// For example `signers`.
     pub resource: String,
     /// Empty for a cluster-wide permission.

@@ -49,6 +49,9 @@ pub struct PodSecurity {
     /// By the names of a namespace's labels: `enforce`, `warn-version`.
     pub(crate) defaults: BTreeMap<String, String>,
     pub(crate) exemptions: Exemptions,
+    /// Whether [Trireme's rule](crate::default_rule) takes the place of a configuration.
+    #[serde(skip)]
+    pub has_default_rule: bool,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -60,6 +63,11 @@ pub(crate) struct Exemptions {
 }
 
 impl PodSecurity {
+    /// Whether the configuration refuses any pod in a namespace without labels.
+    pub fn enforces_without_label(&self) -> bool {
+        Policy::of_defaults(&self.defaults).is_ok_and(|policy| !policy.enforce.allows_all())
+    }
+
     pub fn check(&self) -> Result<(), SettingsError> {
         Policy::of_defaults(&self.defaults)?;
         check_names("exemptions.namespaces", &self.exemptions.namespaces, names::dns1123_label)?;

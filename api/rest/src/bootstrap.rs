@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_json::{Value, json};
 use api_kinds::core::endpoints::ENDPOINTS;
-use api_kinds::core::namespace::OF_EVERY_CLUSTER;
+use api_kinds::core::namespace::{NAMESPACE, OF_EVERY_CLUSTER};
 use api_kinds::core::service::SERVICE;
 use api_kinds::networking::endpoint_slice::ENDPOINT_SLICE;
 use api_kinds::networking::ip_address::IP_ADDRESS;
@@ -36,12 +36,28 @@ pub fn ensure<'a>(
     members: &'a [Member],
 ) -> BoxFuture<'a, Result<(), Status>> {
     Box::pin(async move {
+        // First, so that a new cluster never has a `kube-system` without the mark. A refusal must
+        // not keep the controllers from starting: they may have to make room in the store.
+        let is_new =
+            api.store.snapshot().get(NAMESPACE.key("", "kube-system").as_bytes()).is_none();
+        match migrations::pod_security::run(api, caller).await {
+            Err(status) if status.write.is_some() || is_new => return Err(status),
+            Err(status) => {
+                tracing::warn!(error = status.message, "cannot turn on Pod Security yet")
+            }
+            Ok(()) => {}
+        }
         release_claim(api, caller, &service_address(api)).await?;
-        keep(api, caller, members).await?;
+        keep_objects(api, caller, members).await?;
         defaults::ensure_policy(api, caller).await?;
         migrations::run(api, caller).await;
         Ok(())
     })
+}
+
+/// Whether [`ensure`] has left work for [`keep`].
+pub fn is_unfinished(api: &Api) -> bool {
+    migrations::pod_security::is_due(api)
 }
 
 /// Key prefixes whose changes call for [`keep`]: the objects themselves, and the allocation of the
@@ -69,6 +85,17 @@ fn service_address(api: &Api) -> String {
 /// When the store refuses, or the address of the `kubernetes` Service is still allocated.
 #[inline(never)] // Boxed, to be compiled in this crate alone.
 pub fn keep<'a>(
+    api: &'a Api,
+    caller: &'a Caller,
+    members: &'a [Member],
+) -> BoxFuture<'a, Result<(), Status>> {
+    Box::pin(async move {
+        let migrated = migrations::pod_security::run(api, caller).await;
+        keep_objects(api, caller, members).await.and(migrated)
+    })
+}
+
+fn keep_objects<'a>(
     api: &'a Api,
     caller: &'a Caller,
     members: &'a [Member],

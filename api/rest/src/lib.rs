@@ -47,7 +47,7 @@ pub mod token;
 
 pub use admission::settings::AdmissionSettings;
 pub use api::Api;
-pub use api_admission::Chain as AdmissionChain;
+pub use api_admission::{Chain as AdmissionChain, SERVICE_TRAFFIC};
 pub use authentication::{identified, impersonated};
 pub use config::{Config, HistoryOptions, git_version};
 pub use identity::Identity;

@@ -9,7 +9,7 @@ from pathlib import Path
 import images
 import runtimes
 from cluster import LAN, REGISTRY_PORT
-from installation import REGISTRIES, InstallationCase
+from installation import ALLOW_HOST_ACCESS, REGISTRIES, InstallationCase
 from node_api import container, pod
 from packages import cached, run, unpack
 
@@ -121,6 +121,7 @@ class Machines(InstallationCase):
         script = 'trap "echo TERM >>/seen/log; exit" TERM; echo started >>/seen/log; sleep 9999 & wait'
         bare = pod("bare", container(script, lifecycle=hook, volumeMounts=[{"name": "seen", "mountPath": "/seen"}]), nodeName="m1",
                    volumes=[{"name": "seen", "hostPath": {"path": "/var/lib/seen", "type": "DirectoryOrCreate"}}])
+        self.on("m1", ALLOW_HOST_ACCESS)
         self.on("m1", "kubectl create -f -; kubectl create deployment web --image=nginx:1", json.dumps(bare))
         self.on("m1", "kubectl rollout status deployment web --timeout=2m; kubectl wait --for=condition=Ready pod/bare --timeout=2m")
 

@@ -5,7 +5,7 @@ import re
 import shlex
 
 import images
-from installation import REGISTRIES, InstallationCase
+from installation import ALLOW_HOST_ACCESS, REGISTRIES, InstallationCase
 
 # The kernel's count of the datagrams of the tunnel's port that are WireGuard's data, and of all others that are no handshake.
 COUNT = """nft -f - <<END
@@ -95,6 +95,7 @@ class Kernel(InstallationCase):
         self.on("m1", PREPARE)
         self.on("m1", "cat >/tmp/registries.yaml", REGISTRIES)
         self.on("m1", "trireme install --registries=/tmp/registries.yaml --node-setting=swap-behavior=LimitedSwap")
+        self.on("m1", ALLOW_HOST_ACCESS)
         for check in (self.check_user_namespace, self.check_swap_and_huge_pages, self.check_sctp, self.check_nfs):
             with self.subTest(check.__name__):
                 check()

@@ -86,7 +86,7 @@ fn attest(review: &mut Review<'_>, bundle: &ClusterTrustBundle) -> Result<(), Re
 /// The permission for a signer, or for all signers of its domain.
 fn for_signer(verb: &'static str, phrase: &str, name: &str) -> Permission {
     Permission {
-        verb,
+        verbs: vec![verb],
         resource: "signers".to_owned(),
         namespace: String::new(),
         names: vec![name.to_owned(), format!("{}/*", signer::domain(name))],

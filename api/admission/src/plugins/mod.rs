@@ -12,7 +12,9 @@ mod namespace_lifecycle;
 mod node_restriction;
 mod node_taint;
 mod pods;
+mod service_traffic;
 
+pub use self::service_traffic::SERVICE_TRAFFIC;
 use crate::review::Plugin;
 
 /// The plugins that flags may name, in kube-apiserver's order.
@@ -60,4 +62,5 @@ pub(crate) static ALL: &[Plugin] = &[
 ];
 
 /// Rules of a kind that need the user or other objects. No flag turns them off.
-pub(crate) static MANDATORY: &[Plugin] = &[certificates::POD_SIGNING, lease_silence::PLUGIN];
+pub(crate) static MANDATORY: &[Plugin] =
+    &[certificates::POD_SIGNING, lease_silence::PLUGIN, service_traffic::PLUGIN];

@@ -1,11 +1,18 @@
 //! The Pod Security Standards: the controls of each level and version, and what a pod violates.
 
 mod baseline;
+pub mod default_rule;
 mod offenders;
 mod policy;
 mod restricted;
 
-use api_types::core::Pod;
+use api_json::Value;
+use api_kinds::Kind;
+use api_kinds::registry::KINDS;
+use api_types::View;
+use api_types::apps::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
+use api_types::batch::{CronJob, Job};
+use api_types::core::{Pod, PodTemplate, ReplicationController};
 
 pub(crate) use self::policy::{Policy, Standard};
 
@@ -38,6 +45,35 @@ const RESTRICTED: &[Control] = &[
     ("runAsUser=0", restricted::root_user),
     ("seccompProfile", restricted::seccomp),
 ];
+
+/// The kinds that Pod Security looks at: namespaces, pods, and the kinds with a template of pods.
+#[rustfmt::skip]
+pub(crate) const CHECKED_KINDS: &[&str] = &[
+    "Pod", "Namespace", "CronJob", "DaemonSet", "Deployment", "Job", "PodTemplate", "ReplicaSet", "ReplicationController",
+    "StatefulSet",
+];
+
+/// Pods, and the kinds with a template of pods.
+pub fn pod_sources() -> Vec<&'static Kind> {
+    let is_source = |kind: &&Kind| kind.namespaced() && CHECKED_KINDS.contains(&kind.kind);
+    KINDS.iter().copied().filter(is_source).collect()
+}
+
+/// An object of [`pod_sources`] as a pod. A template has the same `metadata` and `spec`.
+pub(crate) fn pod_of<'a>(kind: &Kind, object: &'a Value) -> &'a Pod {
+    let template = match kind.kind {
+        "Pod" => return Pod::of(object),
+        "CronJob" => CronJob::of(object).spec().job_template().spec().template(),
+        "DaemonSet" => DaemonSet::of(object).spec().template(),
+        "Deployment" => Deployment::of(object).spec().template(),
+        "Job" => Job::of(object).spec().template(),
+        "PodTemplate" => PodTemplate::of(object).template(),
+        "ReplicaSet" => ReplicaSet::of(object).spec().template(),
+        "ReplicationController" => ReplicationController::of(object).spec().template(),
+        _ => StatefulSet::of(object).spec().template(),
+    };
+    Pod::of(template.json())
+}
 
 /// The reason and the details of each control that a pod violates.
 pub(crate) fn violations(

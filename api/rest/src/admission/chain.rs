@@ -72,7 +72,7 @@ async fn run(
     result.map_err(|refusal| request.refused(refusal))?;
 
     for permission in outcome.permissions {
-        if !Box::pin(is_granted(api, request, &permission)).await {
+        if !request.context.trusted && !Box::pin(is_granted(api, request, &permission)).await {
             return Err(request.refused(Refusal::Forbidden(permission.refusal)));
         }
     }
@@ -111,14 +111,16 @@ pub(super) async fn current_snapshot(api: &Api, request: &Request<'_>) -> Result
 
 async fn is_granted(api: &Api, request: &Request<'_>, permission: &Permission) -> bool {
     let context = request.context;
-    let Permission { verb, resource, namespace, names, .. } = permission;
-    for name in names {
-        let attributes = Attributes {
-            plural: resource,
-            ..Attributes::of_kind(verb, context.kind, "", namespace, name)
-        };
-        if authorize(api, &context.identity, attributes, context.deadline).await.allowed {
-            return true;
+    let Permission { verbs, resource, namespace, names, .. } = permission;
+    for verb in verbs {
+        for name in names {
+            let attributes = Attributes {
+                plural: resource,
+                ..Attributes::of_kind(verb, context.kind, "", namespace, name)
+            };
+            if authorize(api, &context.identity, attributes, context.deadline).await.allowed {
+                return true;
+            }
         }
     }
     false
@@ -133,8 +135,7 @@ struct StoredObjects<'a> {
 impl StoredObjects<'_> {
     /// The key or prefix that a plugin is about to read. The precondition of a first attempt covers
     /// only policies, so any other key ends the attempt.
-    fn key(&self, kind: &Kind, namespace: &str, name: &str) -> String {
-        let key = kind.key(namespace, name);
+    fn reading(&self, key: String) -> String {
         if let Some(attempt) = self.first_attempt
             && !raft_state::is_policy(key.as_bytes())
         {
@@ -147,7 +148,7 @@ impl StoredObjects<'_> {
 impl Cluster for StoredObjects<'_> {
     fn get(&self, kind: &Kind, namespace: &str, name: &str) -> Option<Value> {
         self.snapshot
-            .get(self.key(kind, namespace, name).as_bytes())
+            .get(self.reading(kind.key(namespace, name)).as_bytes())
             .map(|entry| decoder(kind)(entry))
     }
 
@@ -157,7 +158,8 @@ impl Cluster for StoredObjects<'_> {
         namespace: &str,
         max: usize,
     ) -> Box<dyn ExactSizeIterator<Item = Value>> {
-        let prefix = self.key(kind, namespace, "");
+        let prefix = if namespace.is_empty() { kind.key_prefix() } else { kind.key(namespace, "") };
+        let prefix = self.reading(prefix);
         let entries: Vec<_> =
             self.snapshot.range(prefix.as_bytes(), None).take(max).cloned().collect();
         let decode = decoder(kind);

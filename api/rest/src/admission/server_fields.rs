@@ -1,13 +1,14 @@
-//! Fields that come from the user and the time of a request. They are set last, so that no webhook
-//! changes them.
+//! Fields that only the server writes, mostly from the user and the time of a request. They are set
+//! last, so that no webhook changes them.
 
 use api_admission::Operation;
+use api_admission::default_rule::{MARK, SYSTEM_NAMESPACE};
 use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::certificates::signing_request;
 use api_kinds::resource::{device_taint_rule, slice};
 use api_types::View;
-use api_types::core::LimitRange;
+use api_types::core::{LimitRange, Namespace};
 
 use super::request::Request;
 use crate::Api;
@@ -30,7 +31,23 @@ pub(super) fn set(api: &Api, request: &Request<'_>, object: &mut Value) {
         ("DeviceTaintRule" | "ResourceSlice", old) => {
             date_taints(request.context.kind, object, old, api.now_us())
         }
+        ("Namespace", old) if request.name == SYSTEM_NAMESPACE && !request.context.trusted => {
+            keep_mark(Namespace::of_mut(object), Namespace::of(old.unwrap_or_default()));
+        }
         _ => {}
+    }
+}
+
+/// No client sets or removes the mark of Pod Security, so `kubectl replace` and `undo` keep it.
+fn keep_mark(new: &mut Namespace, old: &Namespace) {
+    let stored = old.metadata().annotations().get(MARK);
+    if new.metadata().annotations().get(MARK) == stored {
+        return;
+    }
+    let annotations = new.metadata_mut().annotations_mut();
+    match stored {
+        Some(value) => annotations.insert(MARK, value),
+        None => drop(annotations.remove(MARK)),
     }
 }
 

@@ -24,7 +24,9 @@ const TTL_MAX_S: i64 = 1800;
 /// The settings of all admission plugins, and the state of those that have one.
 #[derive(Default)]
 pub struct AdmissionSettings {
-    pub(super) plugins: PluginSettings,
+    pub(crate) plugins: PluginSettings,
+    /// Whether the file has a PodSecurityConfiguration.
+    configures_pod_security: bool,
     pub(super) event_limits: Option<EventRateLimit>,
     pub(super) image_policy: Option<ImagePolicy>,
     pub(super) mutating_users: Option<WebhookUsers>,
@@ -98,6 +100,13 @@ impl AdmissionSettings {
     /// Sets the seconds of the tolerations that DefaultTolerationSeconds adds.
     pub fn set_toleration_seconds(&mut self, not_ready: u32, unreachable: u32) {
         self.plugins.outages = api_admission::settings::OutageSeconds { not_ready, unreachable };
+    }
+
+    /// Turns on Trireme's default rule of Pod Security, unless the user has configured that plugin
+    /// or disabled it.
+    pub fn use_default_pod_security(&mut self, chain: &Chain) {
+        self.plugins.pod_security.has_default_rule =
+            chain.is_enabled("PodSecurity") && !self.configures_pod_security;
     }
 
     /// Reads an AdmissionConfiguration. Only the settings of enabled plugins are looked at.
@@ -175,6 +184,7 @@ impl AdmissionSettings {
             "PodSecurity" => {
                 let kinds = [("pod-security.admission.config.k8s.io", "PodSecurityConfiguration")];
                 plugins.pod_security = of_kind(document, &kinds)?;
+                self.configures_pod_security = true;
                 plugins.pod_security.check().map_err(|error| error.to_string())
             }
             "PodNodeSelector" => {

@@ -99,6 +99,7 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
         format!("--data-dir={}", data_dir.display()),
         format!("--tls-dir={}", tls_dir.display()),
         "--scrub-every=0".to_owned(),
+        "--kubernetes-pod-security".to_owned(),
     ]);
 
     let args = parser
@@ -106,6 +107,7 @@ pub(crate) async fn run(mut flags: Flags) -> Result<()> {
         .and_then(|matches| trireme_master::Args::from_arg_matches(&matches));
     let mut options = trireme_master::prepare(args.map_err(first_line)?).await?;
     options.kubernetes.applies_need_declared_fields = true;
+    options.kubernetes.admission.allow_all_services();
 
     let stop = shutdown::on_signal()?;
     if scope == Scope::Cluster {

@@ -115,9 +115,9 @@ impl Process {
         let binary = std::env::current_exe().context("finding this binary")?;
         let child = Command::new(&binary)
             .args(&self.args)
-            .env(
-                "TRIREME_SHARED_MACHINE",
-                std::env::var_os("TRIREME_SHARED_MACHINE").unwrap_or("true".into()),
+            .envs(
+                ["TRIREME_SHARED_MACHINE", "TRIREME_KUBERNETES_POD_SECURITY"]
+                    .map(|switch| (switch, std::env::var_os(switch).unwrap_or("true".into()))),
             )
             .envs(variables.iter().map(|(name, value)| (name, value)))
             .stdin(Stdio::null())

@@ -31,6 +31,9 @@ impl BootstrapController {
     /// Starts the task. `members` are those that the objects already reflect.
     pub(super) fn new(options: &Options, executor: &Arc<Executor>, members: Vec<Member>) -> Self {
         let (wake, wakes) = watch::channel(());
+        if bootstrap::is_unfinished(&options.api) {
+            wake.send_replace(());
+        }
         options.runtime.spawn(Box::pin(run(options.clone(), executor.clone(), wakes)));
         Self { key_prefixes: bootstrap::kept(&options.api), members, wake }
     }

@@ -40,6 +40,10 @@ pub struct Args {
     /// AdmissionConfiguration (apiserver.config.k8s.io/v1) with plugin settings. [scope: cluster]
     #[arg(long, value_name = "FILE")]
     admission_control_config_file: Option<PathBuf>,
+    /// Keep Kubernetes' default of Pod Security, which allows every pod. Clusters for development
+    /// set it; others use --admission-control-config-file. [scope: machine]
+    #[arg(long, env = "TRIREME_KUBERNETES_POD_SECURITY", hide = true)]
+    kubernetes_pod_security: bool,
     /// How long new pods tolerate a NotReady node by default: 5m, or seconds. [scope: cluster]
     #[arg(long, default_value_t = 300, value_name = "TIME", value_parser = api_duration::flag::seconds::<u32>)]
     default_not_ready_toleration_seconds: u32,
@@ -53,6 +57,13 @@ pub struct Args {
 pub struct Admission {
     pub(super) chain: AdmissionChain,
     pub(super) settings: Arc<AdmissionSettings>,
+}
+
+impl Admission {
+    /// Lets any Service take other namespaces' traffic, as kube-apiserver does.
+    pub fn allow_all_services(&mut self) {
+        self.chain = std::mem::take(&mut self.chain).without(api_rest::SERVICE_TRAFFIC);
+    }
 }
 
 impl Args {
@@ -81,6 +92,9 @@ impl Args {
             self.default_not_ready_toleration_seconds,
             self.default_unreachable_toleration_seconds,
         );
+        if !self.kubernetes_pod_security {
+            settings.use_default_pod_security(&chain);
+        }
         settings.check(&chain).context("--admission-control-config-file")?;
         Ok(Admission { chain, settings: Arc::new(settings) })
     }

@@ -50,7 +50,7 @@ pub(super) fn check_token(
     let audience = spec.audiences().first().unwrap_or_default();
     if !needs_audience(review, &pod, audience) {
         review.outcome.permissions.push(Permission {
-            verb: "request-serviceaccounts-token-audience",
+            verbs: vec!["request-serviceaccounts-token-audience"],
             resource: audience.to_owned(),
             namespace: review.namespace.to_owned(),
             names: vec![review.name.to_owned()],
@@ -134,7 +134,7 @@ pub(super) fn check_pod_certificate(
         .all(|source| source.signer_name() != signer)
     {
         review.outcome.permissions.push(Permission {
-            verb: "request-serviceaccounts-podcertificate-signer",
+            verbs: vec!["request-serviceaccounts-podcertificate-signer"],
             resource: signer.replace('/', ":"),
             namespace: review.namespace.to_owned(),
             names: vec![account.to_owned()],

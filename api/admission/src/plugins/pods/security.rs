@@ -7,55 +7,45 @@ use api_json::Value;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::pod::POD;
 use api_types::View;
-use api_types::apps::{DaemonSet, Deployment, ReplicaSet, StatefulSet};
-use api_types::batch::{CronJob, Job};
-use api_types::core::{Namespace, Pod, PodTemplate, ReplicationController};
+use api_types::core::{Namespace, Pod};
 
 use crate::pod;
-use crate::pod_security::{Policy, Standard, describe, violations};
+use crate::pod_security::{
+    CHECKED_KINDS, Policy, Standard, default_rule, describe, pod_of, violations,
+};
 use crate::review::{Plugin, Refusal, Review};
-use crate::settings::PodSecurity;
 
-#[rustfmt::skip]
-const KINDS: &[&str] = &[
-    "Pod", "Namespace", "CronJob", "DaemonSet", "Deployment", "Job", "PodTemplate", "ReplicaSet", "ReplicationController",
-    "StatefulSet",
-];
 /// The most pods that are checked when a namespace gets a stricter standard, as in kube-apiserver.
 const EXISTING_PODS_MAX: usize = 3000;
 
-pub(crate) const PLUGIN: Plugin = Plugin { validate, ..Plugin::new("PodSecurity", KINDS) };
+pub(crate) const PLUGIN: Plugin = Plugin { validate, ..Plugin::new("PodSecurity", CHECKED_KINDS) };
 
 fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     if !review.writes() && !review.updates("ephemeralcontainers") {
         return Ok(());
     }
 
-    let template = match review.kind.kind {
-        "Namespace" => return check_namespace(review, Namespace::of(object)),
-        "Pod" => {
-            let pod = Pod::of(object);
-            let old = Pod::of(review.old);
-            // A pod that is older than the namespace's label can still be labelled, and lose its
-            // finalizers.
-            let is_exempt = !review.creates() && pod::images(pod).eq(pod::images(old));
-            return if is_exempt { Ok(()) } else { check_pod(review, pod) };
-        }
-        "CronJob" => CronJob::of(object).spec().job_template().spec().template(),
-        "DaemonSet" => DaemonSet::of(object).spec().template(),
-        "Deployment" => Deployment::of(object).spec().template(),
-        "Job" => Job::of(object).spec().template(),
-        "PodTemplate" => PodTemplate::of(object).template(),
-        "ReplicaSet" => ReplicaSet::of(object).spec().template(),
-        "ReplicationController" => ReplicationController::of(object).spec().template(),
-        _ => StatefulSet::of(object).spec().template(),
-    };
-    check_pod(review, Pod::of(template.json()))
+    if review.kind.is(&NAMESPACE) {
+        return check_namespace(review, Namespace::of(object));
+    }
+
+    let pod = pod_of(review.kind, object);
+    // A pod that is older than the namespace's label can still be labelled, and lose its
+    // finalizers.
+    let is_exempt = review.kind.is(&POD)
+        && !review.creates()
+        && pod::images(pod).eq(pod::images(Pod::of(review.old)));
+    if is_exempt { Ok(()) } else { check_pod(review, pod) }
 }
 
-/// Checks a pod, or a template of pods, which has the same `metadata` and `spec`.
+/// The standards of a namespace, where its labels name none.
+fn defaults_of<'a>(review: &Review<'a>, is_under_rule: bool) -> &'a BTreeMap<String, String> {
+    if is_under_rule { &default_rule::DEFAULTS } else { &review.settings.pod_security.defaults }
+}
+
+/// Checks a pod, or a template of pods.
 fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
-    let PodSecurity { defaults, exemptions } = &review.settings.pod_security;
+    let exemptions = &review.settings.pod_security.exemptions;
     let exempt = [
         ("namespace", &exemptions.namespaces, review.namespace),
         ("user", &exemptions.usernames, review.user),
@@ -67,7 +57,15 @@ fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     }
 
     let namespace = review.get(&NAMESPACE, review.namespace);
-    let policy = Policy::of(namespace.as_ref().unwrap_or(Namespace::absent()), defaults);
+    let namespace = namespace.as_ref().unwrap_or(Namespace::absent());
+    let is_under_rule = default_rule::applies(review, namespace);
+    let policy = Policy::of(namespace, defaults_of(review, is_under_rule));
+    let name = review.namespace;
+    let advice = || {
+        let is_refused = is_under_rule && violations(policy.enforce, pod).next().is_some();
+        if is_refused { default_rule::advice(name) } else { String::new() }
+    };
+
     let outcome = &mut review.outcome;
     if let Some(faults) = describe(policy.audit, pod) {
         outcome.annotations.push((
@@ -81,7 +79,7 @@ fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
             .annotations
             .push(("pod-security.kubernetes.io/enforce-policy", policy.enforce.to_string()));
         if let Some(faults) = describe(policy.enforce, pod) {
-            return Err(Refusal::Forbidden(format!("violates {faults}")));
+            return Err(Refusal::Forbidden(format!("violates {faults}{}", advice())));
         }
         if policy.warn == policy.enforce {
             return Ok(());
@@ -89,7 +87,7 @@ fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     }
 
     if let Some(faults) = describe(policy.warn, pod) {
-        outcome.warnings.push(format!("would violate {faults}"));
+        outcome.warnings.push(format!("would violate {faults}{}", advice()));
     }
     Ok(())
 }
@@ -99,7 +97,9 @@ fn is_listed(names: &[String], name: &str) -> bool {
 }
 
 fn check_namespace(review: &mut Review<'_>, namespace: &Namespace) -> Result<(), Refusal> {
-    let PodSecurity { defaults, exemptions } = &review.settings.pod_security;
+    let exemptions = &review.settings.pod_security.exemptions;
+    // A label that repeats Trireme's rule counts as stricter, so that a dry run finds old pods.
+    let defaults = defaults_of(review, default_rule::applies(review, namespace));
     let new = Policy::of(namespace, defaults);
     let old = Policy::of(Namespace::of(review.old), defaults);
     if !new.faults.is_empty() && new.faults != old.faults {

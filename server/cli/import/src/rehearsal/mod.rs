@@ -293,8 +293,8 @@ fn master_args(
         format!("--peer-listen={peer}"),
         format!("--member=1={NAME},{peer},{api}"),
         "--cloud-provider=external".to_owned(),
-        "--disable-admission-plugins=MutatingAdmissionWebhook,ValidatingAdmissionWebhook"
-            .to_owned(),
+        "--kubernetes-pod-security".to_owned(),
+        "--isolated".to_owned(),
         // Other users of this machine must not get in by a token or a binding of the original.
         "--anonymous-auth=false".to_owned(),
         "--enable-bootstrap-token-auth=false".to_owned(),

@@ -4,6 +4,8 @@
 //! own state while it opens it would differ from the others. Each migration finds its work in the
 //! data, so it also covers a restored backup, and writes only what the release before can read.
 
+pub(crate) mod pod_security;
+
 use api_json::{Value, json};
 use api_kinds::core::resource_quota::RESOURCE_QUOTA;
 use api_kinds::core::secret::SECRET;

@@ -1,0 +1,96 @@
+//! ServiceTraffic: a change by which a Service would get other namespaces' traffic needs the right
+//! to write the Services of all namespaces. Who has that can redirect their traffic anyway.
+//!
+//! What a Service already has stays, so that it can still be updated.
+
+use std::collections::BTreeSet;
+
+use api_kinds::core::node::NODE;
+use api_kinds::core::service::SERVICE;
+use api_types::View;
+use api_types::core::{Node, Service, ServicePort};
+
+use crate::review::{Permission, Plugin, Refusal, Review, validating};
+
+/// The plugin's name. kube-apiserver has none like it.
+pub const SERVICE_TRAFFIC: &str = "ServiceTraffic";
+
+pub(super) const PLUGIN: Plugin =
+    Plugin { validate: validating!(validate), ..Plugin::new(SERVICE_TRAFFIC, &["Service"]) };
+
+fn validate(review: &mut Review<'_>, service: &Service) -> Result<(), Refusal> {
+    if !review.writes() {
+        return Ok(());
+    }
+
+    let old = Service::of(review.old);
+    let reason = api_service(review)
+        .or_else(|| added_external_ip(service, old))
+        .or_else(|| taken_balancer_port(review, service, old));
+    let permission = |reason| Permission {
+        verbs: vec!["create", "update", "patch"],
+        resource: SERVICE.plural.to_owned(),
+        namespace: String::new(),
+        names: vec![String::new()],
+        refusal: format!(
+            "{reason}. Only a user who may write Services in all namespaces can do that"
+        ),
+    };
+    review.outcome.permissions.extend(reason.map(permission));
+    Ok(())
+}
+
+/// With a selector it would lead to the user's pods, until the leader restores it.
+fn api_service(review: &Review<'_>) -> Option<String> {
+    (review.namespace == "default" && review.name == "kubernetes")
+        .then(|| "this would change how all pods reach the API".to_owned())
+}
+
+fn added_external_ip(service: &Service, old: &Service) -> Option<String> {
+    let known = old.spec().external_ips();
+    let address = service.spec().external_ips().iter().find(|address| !known.contains(address))?;
+    Some(format!(
+        "spec.externalIPs: unlike a load balancer, this would take all namespaces' traffic to \
+         {address}"
+    ))
+}
+
+/// A load balancer serves a new port at once, at the addresses that it has, before its controller
+/// can see that the port is another's. The nodes' addresses count as one, as in that controller.
+fn taken_balancer_port(review: &Review<'_>, service: &Service, old: &Service) -> Option<String> {
+    let mut shared: BTreeSet<String> = balancer_ips(service).map(str::to_owned).collect();
+    let added: Vec<_> = service.spec().ports().iter().filter(|port| !has_port(old, port)).collect();
+    if shared.is_empty() || added.is_empty() {
+        return None;
+    }
+
+    let mut of_nodes = BTreeSet::new();
+    for node in review.list::<Node>(&NODE) {
+        of_nodes.extend(node.status().addresses().iter().map(|entry| entry.address().to_owned()));
+    }
+    if !shared.is_disjoint(&of_nodes) {
+        shared.append(&mut of_nodes);
+    }
+
+    let services = review.cluster.list(&SERVICE, "", usize::MAX).map(Service::from_json);
+    let mut neighbors = services.filter(|other| {
+        other.metadata().namespace() != review.namespace
+            && balancer_ips(other).any(|ip| shared.contains(ip))
+    });
+    let port = neighbors.find_map(|other| added.iter().find(|port| has_port(&other, port)))?;
+    Some(format!(
+        "spec.ports: this would take port {} from a load balancer of another namespace",
+        port.port().unwrap_or_default()
+    ))
+}
+
+fn balancer_ips(service: &Service) -> impl Iterator<Item = &str> {
+    let ingress = service.status().load_balancer().ingress();
+    ingress.iter().map(|point| point.ip()).filter(|ip| !ip.is_empty())
+}
+
+fn has_port(service: &Service, port: &ServicePort) -> bool {
+    let is_same =
+        |own: &ServicePort| own.port() == port.port() && own.protocol() == port.protocol();
+    service.spec().ports().iter().any(is_same)
+}
