@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import re
 import tempfile
 import unittest
 from collections.abc import Iterator
@@ -10,6 +9,7 @@ from pathlib import Path
 
 import images
 from cluster import LAN, REGISTRY_PORT, wait_for
+from join_tokens import join_commands
 from systemd_machines import SystemdMachines
 from virtual_machines import VirtualMachines
 
@@ -18,11 +18,12 @@ REGISTRIES = f"mirrors: {{'*': {{endpoint: ['http://{LAN}:{REGISTRY_PORT}']}}}}"
 # Everything that an installation may have touched.
 TRACES = """find /etc/trireme /etc/systemd/system /root/.kube/config /usr/local/bin/*trireme /usr/local/lib/trireme \
   /var/backups/trireme /run/trireme /var/lib/trireme /var/lib/kubelet /var/log/pods /var/log/containers /var/lib/trireme-upgrade \
-  ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
+  /var/lib/trireme-recovery ! -type d -o -name '*trireme*' -o -name kubelet 2>/dev/null || true
 grep trireme /etc/passwd /etc/group || true
 ip -brief link | grep -o '^[^ @]*'; /media/runtime/bin/nft list tables; pgrep -l 'trireme|containerd|pause|nginx' || true"""
-# Checks that `trireme uninstall` has left a master's backups and their owner, and removes both.
-DISCARD_BACKUPS = "ls /var/backups/trireme/continuous/*.backup; rm -r /var/backups/trireme; /usr/sbin/userdel trireme"
+# Checks that `trireme uninstall` has left a master's backups, their owner and their key, and removes them.
+DISCARD_BACKUPS = """ls /var/backups/trireme/continuous/*.backup /var/lib/trireme-recovery/*.key
+rm -r /var/backups/trireme /var/lib/trireme-recovery; /usr/sbin/userdel trireme"""
 ALLOW_HOST_ACCESS = "kubectl label --overwrite namespace default pod-security.kubernetes.io/enforce=privileged"
 # A client as in a pod: it has a token, and the CA of its start. It asks the next master only when it cannot connect (7, 35).
 CLIENT = """
@@ -57,7 +58,7 @@ class InstallationCase(unittest.TestCase):
         """Installs all machines, and a pod on m1 behind the Service at `self.web`."""
         self.on("m1", "cat >/tmp/registries.yaml", REGISTRIES)
         said = self.on("m1", f"{program} install --runtime-dir={runtime} --registries=/tmp/registries.yaml")
-        *masters, node = re.findall(r"trireme install --join.*", said)
+        *masters, node = join_commands(self.on, said)
         pod = """--image=a.example.test/nginx:1 --overrides='{"spec": {"nodeName": "m1"}}'"""
         self.on("m1", f"kubectl run web {pod}; kubectl expose pod web --port=80")
         self.web = self.on("m1", "kubectl get service web -o jsonpath={.spec.clusterIP}")

@@ -63,8 +63,8 @@ class Machines(InstallationCase):
         for name, reload in (("m1", "ufw reload"), ("n1", "firewall-cmd --reload")):
             self.passes(name, POD_NETWORK_WORKS)
             self.on(name, f"{reload}; {POD_NETWORK_WORKS}")
-        self.on("n1", f"curl --fail --max-time 5 {self.web}; trireme uninstall; ! /media/runtime/bin/nft list ruleset | grep trp")
-        self.on("m1", "trireme uninstall; ! iptables -S | grep trireme")
+        self.on("n1", f"curl --fail --max-time 5 {self.web}; trireme uninstall --yes; ! /media/runtime/bin/nft list ruleset | grep trp")
+        self.on("m1", "trireme uninstall --yes; ! iptables -S | grep trireme")
 
     def test_settings_reach_the_runtime_and_survive_a_reboot(self) -> None:
         images.build("busybox")
