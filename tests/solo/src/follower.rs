@@ -60,7 +60,7 @@ impl FollowerStore {
             expect: Expect::At(_),
             action: Action::Put(payload),
             ..
-        }) = command
+        }) = command.unattributed()
         else {
             return;
         };

@@ -49,6 +49,14 @@ pub struct CommittedEntry<'a> {
     pub snapshot: &'a Snapshot,
 }
 
+/// A command without its authors, but with its precondition.
+pub fn without_authors(command: &Command) -> &Command {
+    match command {
+        Command::Attributed(_, command) => command,
+        other => other,
+    }
+}
+
 /// The charges of a command. Their quotas are written later in its entry.
 pub fn charges(command: &Command) -> &[Charge] {
     match command.unattributed() {

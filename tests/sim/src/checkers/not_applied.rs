@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use raft_state::{Action, Command, Payload};
 
-use super::checker::{Checker, CommittedLog};
+use super::checker::{Checker, CommittedLog, without_authors};
 use crate::common::client_history::{ClientHistory, Write};
 
 /// Looks for refused writes in the log.
@@ -35,7 +35,7 @@ impl Checker for NotApplied {
 }
 
 fn value(write: &Write) -> Option<&Bytes> {
-    match &write.command {
+    match without_authors(&write.command) {
         Command::Object(command) => match &command.action {
             Action::Put(Payload::Object { json, .. }) => Some(json),
             _ => None,

@@ -9,7 +9,7 @@ use raft_state::{
     Action, Command, CommandId, Event, Expect, ObjectCommand, Outcome, Refusal, Revision,
 };
 
-use super::checker::{Checker, CommittedEntry, charges};
+use super::checker::{Checker, CommittedEntry, charges, without_authors};
 
 /// The live keys and their revisions.
 #[derive(Default)]
@@ -49,7 +49,7 @@ impl Checker for Refusals {
             let is_by_quota =
                 matches!(outcome, Outcome::Refused(Refusal::Conflict { .. } | Refusal::NotFound));
             let is_by_precondition = matches!(
-                (&stamped.command, outcome),
+                (without_authors(&stamped.command), outcome),
                 (Command::Conditional(..), Outcome::Refused(Refusal::PRECONDITION_FAILED))
             );
             if !writes.is_empty() && !is_by_precondition && (charges.is_empty() || !is_by_quota) {
