@@ -71,6 +71,9 @@ fn entry(record: &StringRecord) -> Result<Option<(&str, Identity)>, &'static str
     if columns.iter().any(|column| column.contains('\n')) {
         return Err("has a quote that is not closed");
     }
+    if columns.iter().any(|column| column.contains(|it: char| it.is_control() && it != '\t')) {
+        return Err("has a control character");
+    }
     if columns.iter().all(|column| column.is_empty()) || columns[0].starts_with('#') {
         return Ok(None);
     }
@@ -115,6 +118,7 @@ mod tests {
             ("secret,jane,1, \"a,b\"", "a space before a quote"),
             ("secret,jane,1,a,system:masters", "more than 4 columns"),
             ("secret,jane,1,\"a\" # until May", "a comment after"),
+            ("\u{1b}[0msecret,jane,1", "a control character"),
             ("secret,,1", "empty user name"),
             ("first,jane,1", "the token of an earlier line"),
         ] {

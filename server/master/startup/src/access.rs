@@ -5,7 +5,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use api_duration::flag;
 use api_rest::access::{
     AccessOptions, ActiveAuthentication, Audit, AuditLog, ConfigError, RequestHeaders,
@@ -16,6 +16,7 @@ use http::HeaderName;
 use trireme_https::client_authentication::ClientAuthorities;
 use trireme_pki::tls;
 use trireme_process::config_errors::ConfigErrors;
+use trireme_process::config_file::whitespace_hint;
 
 use crate::audit_file::{AuditFile, Rotation, StandardOutput};
 use crate::authorization::{self, ConfigFile, reload_on_change};
@@ -215,7 +216,7 @@ fn parsed<T: FromStr<Err = ConfigError>>(path: &Path) -> Result<T> {
 }
 
 fn parse<T: FromStr<Err = ConfigError>>(file: &[u8]) -> Result<T> {
-    Ok(api_schema::yaml::decode(file)?.parse()?)
+    api_text::decode(file)?.parse().map_err(|error| anyhow!("{error}{}", whitespace_hint(file)))
 }
 
 fn certificates(path: &Path) -> Result<String> {

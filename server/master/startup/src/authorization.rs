@@ -164,7 +164,7 @@ pub(super) async fn reload_on_change(
 
 fn read_policy(path: &Path) -> Result<Arc<AbacPolicy>> {
     let file = std::fs::read(path)?;
-    Ok(Arc::new(api_schema::yaml::decode(&file)?.parse()?))
+    Ok(Arc::new(api_text::decode(&file)?.parse()?))
 }
 
 #[cfg(test)]
