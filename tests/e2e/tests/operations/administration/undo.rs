@@ -368,7 +368,7 @@ fn changes_are_shown_and_undone_with_the_callers_rights() -> Result<()> {
     let undo = format!("trireme undo --user {jane} --since {start} -n default {JANE}");
     shell.says(
         &format!("! {undo}"),
-        &["delete  configmaps/extra", "changed since: data.a", "no --yes"],
+        &["delete  configmaps/extra", "changed since: data.a", "no --yes", "no Secret in default"],
     );
     let allow = |verbs: &str| {
         format!(
