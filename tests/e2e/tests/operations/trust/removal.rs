@@ -20,6 +20,9 @@ use super::{
     all_vote, channel, code, connect, eventually, members, refused, revocations, token, trireme,
 };
 
+/// This build's `raft_state::FEATURE_LEVEL`. Masters refuse a peer that names no level.
+const LEVEL: u32 = 13;
+
 /// A master that was started by hand. It is killed when this is dropped.
 struct Joiner(Child);
 
@@ -84,6 +87,7 @@ impl PeerPort {
             from,
             to: self.id,
             founder_birth: 0,
+            level: LEVEL,
         });
         let order = Some(peer::administer_request::Order::Status(true));
         let answer =
@@ -104,6 +108,7 @@ impl PeerPort {
             cluster: self.cluster.clone(),
             member,
             timeout_ms: 20_000,
+            level: LEVEL,
         };
         Ok(client.enlist(request).await.map_or_else(|status| status.code(), |_| Code::Ok))
     }
