@@ -1,4 +1,5 @@
 //! Grants of keys: random rules, users and calls of `Store`, beside a model that judges key by key.
+//! Also the end of a grantee's watches, and its part of the memory budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -316,5 +317,115 @@ async fn a_grantee_holds_a_lock_and_its_watch_ends_with_its_grant() -> Result<()
         }
     };
     assert!(refusal(tokio::time::timeout(Duration::from_secs(60), end).await?).contains(READ));
+    Ok(())
+}
+
+/// A client of a new user, with both verbs on a prefix. It reads its token from `NAME/token`.
+async fn grantee(cluster: &Cluster, name: &str, url: &'static str) -> Result<api_client::Client> {
+    let rest = cluster.client(0).await?;
+    let dir = cluster.dir().join(name);
+    std::fs::create_dir(&dir)?;
+    std::fs::copy(cluster.dir().join("ca.crt"), dir.join("ca.crt"))?;
+    std::fs::write(dir.join("token"), create_user(&rest, name).await?)?;
+    set_rules(&rest, name, &vec![(url, &[READ, WRITE])]).await?;
+    Ok(Config::from_service_account(&dir, &cluster.api(0).to_string())?.connect()?)
+}
+
+async fn next_value(watch: &mut api_client::Watch) -> Result<String, Error> {
+    loop {
+        let events = tokio::time::timeout(Duration::from_secs(60), watch.next()).await;
+        if let Some(entry) = events.expect("an event")?.pop().and_then(|event| event.entry) {
+            return Ok(String::from_utf8_lossy(&entry.value).into_owned());
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn watches_end_with_their_token_and_resume_with_a_renewed_one() -> Result<()> {
+    const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+    const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+    let cluster = Cluster::up(1, 0)?;
+    let rest = cluster.client(0).await?;
+    let admin = Config::from_kubeconfig(&cluster.dir().join("kubeconfig"))?.connect()?;
+    let shop = grantee(&cluster, "shop", "/shop/*").await?;
+    let rules = json!({"rules": [
+        {"nonResourceURLs": ["/shop/*"], "verbs": [READ]},
+        {"apiGroups": [""], "resources": ["configmaps"], "verbs": ["watch"]},
+    ]});
+    rest.merge(&format!("{RBAC}/clusterroles/shop"), &rules).await?.ok()?;
+
+    let created = rest.post(MAPS, &json!({"metadata": {"name": "a"}})).await?.success()?;
+    let mut keys = shop.watch("/shop/", Some(admin.put("/shop/a", "").await?));
+    let mut objects = shop.watch_objects(v1::WatchObjectsRequest {
+        target: Some(v1::ObjectRef {
+            api_version: "v1".to_owned(),
+            resource: "configmaps".to_owned(),
+            namespace: "default".to_owned(),
+            name: "a".to_owned(),
+            ..Default::default()
+        }),
+        resource_version: created["metadata"]["resourceVersion"]
+            .as_str()
+            .context("a version")?
+            .to_owned(),
+        ..Default::default()
+    })?;
+    // What each watch yields after a change.
+    let mut change = async |value: &str| -> Result<[Result<String, Option<Code>>; 2]> {
+        admin.put("/shop/a", value.to_owned()).await?;
+        rest.merge(&format!("{MAPS}/a"), &json!({"data": {"v": value}})).await?.ok()?;
+        let event = tokio::time::timeout(Duration::from_secs(60), objects.next()).await?;
+        let of_object = event.map(|event| {
+            let map: Value =
+                serde_json::from_slice(&event.object.expect("a map").json).expect("JSON");
+            map["data"]["v"].as_str().unwrap_or_default().to_owned()
+        });
+        Ok([next_value(&mut keys).await, of_object].map(|seen| seen.map_err(|error| error.code())))
+    };
+    assert_eq!(change("first").await?, [Ok("first".to_owned()), Ok("first".to_owned())]);
+
+    // The old token ends, and the file has a new one.
+    rest.delete(&format!("{ACCOUNTS}/shop")).await?.ok()?;
+    rest.post(ACCOUNTS, &json!({"metadata": {"name": "shop"}})).await?.ok()?;
+    let issued = rest.post(&format!("{ACCOUNTS}/shop/token"), &json!({})).await?.success()?;
+    let token = issued["status"]["token"].as_str().context("a token")?;
+    std::fs::write(cluster.dir().join("shop/token"), token)?;
+    assert_eq!(change("renewed").await?, [Ok("renewed".to_owned()), Ok("renewed".to_owned())]);
+
+    rest.delete(&format!("{ACCOUNTS}/shop")).await?.ok()?;
+    let refused = Err(Some(Code::Unauthenticated));
+    assert_eq!(change("secret").await?, [refused.clone(), refused]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_grantee_that_fills_the_store_in_a_burst_is_refused_alone() -> Result<()> {
+    let cluster = Cluster::with_variables(1, 0, &[("TRIREME_MEMORY_BUDGET", "8Mi")])?;
+    let rest = cluster.client(0).await?;
+    let queue = grantee(&cluster, "queue", "/queue/*").await?;
+    let shop = grantee(&cluster, "shop", "/shop/*").await?;
+
+    // Twice the budget, all at once.
+    let puts = (0..160).map(|number| queue.put(format!("/queue/{number}"), vec![0; 100_000]));
+    let answers = futures::future::join_all(puts).await;
+    let refusals: Vec<Error> = answers.into_iter().filter_map(Result::err).collect();
+    assert!((93..120).contains(&refusals.len()), "{}", refusals.len());
+    for refusal in refusals {
+        let said = format!("{refusal:?}").replace('\\', "");
+        assert_eq!(refusal.code(), Some(Code::ResourceExhausted), "{said}");
+        assert!(said.contains(r#"cannot grow "/queue/*""#), "{said}");
+    }
+
+    shop.put("/shop/a", vec![0; 100_000]).await?;
+    let map = json!({"metadata": {"name": "a"}, "data": {"a": "x".repeat(100_000)}});
+    rest.post("/api/v1/namespaces/default/configmaps", &map).await?.ok()?;
+    for (client, name) in [(&shop, "/shop/lock"), (&queue, "/queue/lock")] {
+        client.lock(name, 600).await?.release().await?;
+    }
+
+    for number in 0..160 {
+        queue.delete(format!("/queue/{number}")).await?;
+    }
+    queue.put("/queue/again", vec![0; 100_000]).await?;
     Ok(())
 }

@@ -30,7 +30,7 @@ pub(super) enum Caller {
 /// The rules of a grantee at one moment.
 pub(super) struct Grants {
     grantee: Arc<Grantee>,
-    /// Both are sorted by their start.
+    /// Both are sorted by their start. Of two ranges that overlap, the narrower comes later.
     readable: Vec<KeyRange>,
     writable: Vec<KeyRange>,
 }
@@ -104,7 +104,8 @@ impl Grants {
         let ranges = |verb| {
             let patterns = grantee.patterns(verb);
             let mut ranges = Vec::from_iter(patterns.iter().map(|pattern| range_of(pattern)));
-            ranges.sort_by(|a, b| a.start.cmp(&b.start));
+            ranges.sort_by_cached_key(|range| (range.start.clone(), range.is_single()));
+            ranges.dedup();
             ranges
         };
         Self { readable: ranges(KeyVerb::Read), writable: ranges(KeyVerb::Write), grantee }
@@ -120,7 +121,12 @@ impl Grants {
         Err(self.refusal(&format!("call {method}"), why))
     }
 
-    fn ranges(&self, verb: KeyVerb) -> &[KeyRange] {
+    pub(super) fn user(&self) -> &str {
+        self.grantee.user()
+    }
+
+    /// The keys of the user's rules with this verb, sorted by their start.
+    pub(super) fn ranges(&self, verb: KeyVerb) -> &[KeyRange] {
         match verb {
             KeyVerb::Read => &self.readable,
             KeyVerb::Write => &self.writable,
@@ -164,7 +170,7 @@ impl Grants {
     }
 
     fn refusal(&self, action: &str, why: &str) -> Status {
-        let user = self.grantee.user();
+        let user = self.user();
         mark_not_applied(Status::permission_denied(format!("User {user:?} cannot {action}: {why}")))
     }
 }
@@ -180,7 +186,7 @@ fn range_of(pattern: &str) -> KeyRange {
 }
 
 /// The narrowest URL of a rule that has all keys of a range.
-fn pattern_of(keys: &KeyRange) -> String {
+pub(super) fn pattern_of(keys: &KeyRange) -> String {
     let length = match &keys.end {
         RangeEnd::Before(end) if *keys != KeyRange::prefix(keys.start.clone()) => {
             keys.start.iter().zip(end).take_while(|(a, b)| a == b).count()

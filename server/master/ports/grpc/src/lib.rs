@@ -9,6 +9,7 @@ mod backup;
 mod cluster;
 mod deadline;
 mod discovery;
+mod grant_budget;
 mod grants;
 mod gzip;
 mod history;

@@ -14,6 +14,12 @@ const COMPACTED: &str = "trireme-compacted-revision";
 /// The message of a stream that ends because its master stops.
 const STOPPING: &str = "this member is stopping or has no quorum; resume at another";
 
+/// The end of a watch whose token has ended. Clients resume after `UNAVAILABLE`, with the token
+/// that they have by then, and give up after `UNAUTHENTICATED`.
+pub(super) fn token_ended() -> Status {
+    Status::unavailable("the token of this watch is no longer valid; resume with a current one")
+}
+
 /// Marks a failure as one that changed nothing.
 pub(super) fn mark_not_applied(mut status: Status) -> Status {
     status.metadata_mut().insert(APPLIED, MetadataValue::from_static("no"));

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use api_memory::{Account, MemoryStage, PastError, Reservation, UNCOUNTED_BYTES_MAX};
 use api_proto::v1;
-use api_rest::access::KeyVerb;
+use api_rest::Api;
+use api_rest::access::{KeyVerb, WatchToken};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
@@ -22,6 +23,7 @@ use raft_state::{
 use tonic::{Request, Response, Status};
 
 use crate::deadline::deadline;
+use crate::grant_budget::{self, GrantBudget};
 use crate::grants::{Caller, REGISTRY};
 use crate::messages::{LOWEST_KEY, entry, range};
 use crate::response_body::{self, paced};
@@ -44,11 +46,13 @@ pub(super) struct Service {
     keyring: Arc<dyn Keyring>,
     store: Arc<dyn Store>,
     registry_is_free: bool,
+    budget: GrantBudget,
 }
 
 impl Service {
     pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool) -> Self {
-        Self { store: api_rest::quorum::fail_fast(node), keyring, registry_is_free }
+        let store = api_rest::quorum::fail_fast(node);
+        Self { store, keyring, registry_is_free, budget: GrantBudget::default() }
     }
 
     /// The id of a call's lease, if the caller may use it.
@@ -184,6 +188,8 @@ impl v1::store_server::Store for Service {
         let until = deadline(request.metadata());
         let account = account(request.extensions());
         let caller = Caller::of(request.extensions())?;
+        let api = request.extensions().get::<Arc<Api>>();
+        let token = api.and_then(|api| WatchToken::of(api, request.extensions()));
         let request = request.into_inner();
         let keys = range(request.keys)?;
         caller.check(KeyVerb::Read, &keys)?;
@@ -222,7 +228,11 @@ impl v1::store_server::Store for Service {
             sent_at: Instant::now(),
         };
         let next = |mut watch: Watch| async move { Ok(Some((watch.next().await?, watch))) };
-        let changes = stream::try_unfold(watch, next);
+        let mut changes = stream::try_unfold(watch, next).boxed();
+        if let Some(token) = token {
+            changes =
+                token.guard(changes).chain(stream::iter([Err(status::token_ended())])).boxed();
+        }
         let response = response_body::stream(stream::once(async { Ok(begin) }).chain(changes));
         Ok(paced(response, room))
     }
@@ -233,18 +243,18 @@ impl v1::store_server::Store for Service {
     ) -> Result<Response<v1::TxnResponse>, Status> {
         let write = StoreWrite::of("Txn", &request, &*self.keyring)?;
         let account = account(request.extensions());
-        let caller = Caller::of(request.extensions())?;
         // A program on the bare protocol sends no id, and would take a part of a range for all.
         let room = if write.id.is_some() { txn::ENTRY_BYTES_MAX } else { usize::MAX };
         let txn = txn::read(request.into_inner()).map_err(mark_not_applied)?;
-        caller.check_txn(&txn, || self.store.snapshot())?;
+        write.caller.check_txn(&txn, || self.store.snapshot())?;
         if !self.registry_is_free && txn.writes_to(&KeyRange::prefix(REGISTRY.into())) {
             let message = "keys below /registry/ must be written through the Kubernetes API";
             return Err(mark_not_applied(Status::permission_denied(message)));
         }
 
         let command = Command::EtcdTxn(txn.clone());
-        let (outcome, record) = write.propose(&*self.store, command, String::new()).await?;
+        let (outcome, record) =
+            write.propose(&*self.store, &self.budget, command, String::new()).await?;
         let Outcome::Txn { revision, succeeded, mut responses } = outcome else {
             return Err(unexpected(&outcome));
         };
@@ -282,11 +292,12 @@ impl v1::store_server::Store for Service {
         }
 
         let ttl_s = ttl_s.max(TTL_MIN_S);
-        let id = rand::random_range(1..=i64::MAX);
+        let id = grant_budget::new_lease_id(&write.caller);
         let command = Command::LeaseGrant { id, ttl_s };
         let proposed = Instant::now();
         let until = deadline(request.metadata());
-        let (_, record) = write.propose(&*self.store, command, id.to_string()).await?;
+        let (_, record) =
+            write.propose(&*self.store, &self.budget, command, id.to_string()).await?;
         // The record of a request id has the lease of the first attempt.
         let granted = record.and_then(|first| first.note.parse().ok()).unwrap_or(id);
 
@@ -329,7 +340,7 @@ impl v1::store_server::Store for Service {
     ) -> Result<Response<v1::RevokeLeaseResponse>, Status> {
         let write = StoreWrite::of("RevokeLease", &request, &*self.keyring)?;
         let command = Command::LeaseRevoke { id: self.check_lease(KeyVerb::Write, &request)? };
-        match write.propose(&*self.store, command, String::new()).await?.0 {
+        match write.propose(&*self.store, &self.budget, command, String::new()).await?.0 {
             Outcome::LeaseEnded { revision, deleted } => {
                 Ok(Response::new(v1::RevokeLeaseResponse { revision, deleted }))
             }

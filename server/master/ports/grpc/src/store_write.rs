@@ -9,6 +9,8 @@ use raft_state::{Command, Keyring, Outcome, Refusal, RequestRecord};
 use tonic::{Request, Status};
 
 use crate::deadline::deadline;
+use crate::grant_budget::GrantBudget;
+use crate::grants::Caller;
 use crate::rest_call::failure;
 use crate::status::{self, mark_not_applied};
 
@@ -16,6 +18,7 @@ use crate::status::{self, mark_not_applied};
 pub(super) struct StoreWrite {
     pub(super) id: Option<IdForms>,
     pub(super) until: Instant,
+    pub(super) caller: Caller,
 }
 
 impl StoreWrite {
@@ -25,7 +28,8 @@ impl StoreWrite {
         keyring: &dyn Keyring,
     ) -> Result<Self, Status> {
         let headers: &http::HeaderMap = request.metadata().as_ref();
-        let mut write = Self { id: None, until: deadline(request.metadata()) };
+        let caller = Caller::of(request.extensions())?;
+        let mut write = Self { id: None, until: deadline(request.metadata()), caller };
         if headers.contains_key(&request_id::HEADER) {
             let user = request
                 .extensions()
@@ -45,19 +49,24 @@ impl StoreWrite {
     pub(super) async fn propose(
         &self,
         store: &dyn Store,
-        mut command: Command,
+        budget: &GrantBudget,
+        command: Command,
         note: String,
     ) -> Result<(Outcome, Option<Arc<RequestRecord>>), Status> {
         let mut record = None;
         if let Some(id) = &self.id {
             // A store that has become full would refuse the proposal of a retry.
             record = request_id::find(store, id).map_err(refusal)?;
-            command = Command::Identified(id.to_record(), note, Box::new(command));
         }
 
         // A failed precondition means that the id has a record, which holds the outcome.
         let mut outcome = Outcome::Refused(Refusal::PRECONDITION_FAILED);
         if record.is_none() {
+            let _in_flight = budget.admit(store, &self.caller, &command, self.until).await?;
+            let command = match &self.id {
+                Some(id) => Command::Identified(id.to_record(), note, Box::new(command)),
+                None => command,
+            };
             let proposed = store.propose(vec![command], self.until).await;
             let mut outcomes = proposed.map_err(|error| status::from_propose_error(&error))?;
             outcome = outcomes.pop().ok_or_else(|| Status::internal("a command has no outcome"))?;
