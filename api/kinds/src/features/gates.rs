@@ -115,7 +115,8 @@ impl FeatureGates {
     /// have no effect here.
     ///
     /// # Errors
-    /// For an unknown or locked gate that is not retired, a value that is no boolean, or a dependency that is off.
+    /// For an unknown or locked gate that is not retired, a value that is no boolean, or a
+    /// dependency that is off.
     pub fn set(&mut self, list: &str) -> Result<Vec<&'static str>, GateError> {
         let mut wanted = parse(list)?;
         let mut gates = *self;
