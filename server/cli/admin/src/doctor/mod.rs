@@ -11,6 +11,7 @@ mod masters;
 mod network;
 mod nodes;
 mod own_master;
+mod tenants;
 
 use std::path::PathBuf;
 
@@ -158,6 +159,7 @@ async fn check_cluster(
         configuration::check_manifests(&client, cluster, findings).await;
     }
     configuration::check_registries(&client, findings).await;
+    tenants::check(&client, findings).await;
 
     if let Some(own) = own_node {
         let dns = get(&client, "/api/v1/namespaces/kube-system/services/kube-dns")

@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use api_admission::default_rule::{self, MARK};
 use api_json::Value;
 use api_kinds::Kind;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
 use api_kinds::core::event::EVENT;
+use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::core::node::NODE;
 use api_kinds::registry::by_plural;
 use api_kinds::storage::volume::PERSISTENT_VOLUME;
 use api_types::View;
-use api_types::core::{Node, PersistentVolume};
+use api_types::core::{Namespace, Node, PersistentVolume};
 use raft_backup::Contents;
 use raft_state::{Entry, Keyring, Lease, Payload, Scalars, Snapshot, State, VersionRecord};
 
@@ -67,8 +69,12 @@ pub fn convert(
         let mut key = own_key.to_string();
         let mut value = entry.proposed();
         if let Some(kind) = kind.filter(|kind| !STORED_AS_CUSTOM.contains(&kind.group)) {
-            let object: Value =
+            let mut object: Value =
                 api_json::from_slice(&value).with_context(|| own_key.to_string())?;
+            // The rule ends here, so a later import must look for privileged workloads again.
+            if kind.is(&NAMESPACE) && default_rule::has_mark(Namespace::of(&object)) {
+                Namespace::of_mut(&mut object).metadata_mut().annotations_mut().remove(MARK);
+            }
             warning(kind, &object).into_iter().for_each(&mut warn);
             key = format!("/registry/{}/{name}", directory(kind));
             value = api_schema::protobuf::encode(&object).unwrap_or(value);
