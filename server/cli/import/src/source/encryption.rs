@@ -234,6 +234,19 @@ mod tests {
 
     use super::*;
 
+    /// The values are from `openssl enc`, with keys that are all twos.
+    #[test]
+    fn cbc_opens_with_keys_of_every_length() {
+        for (key_bytes, value) in [
+            (16, "AwMDAwMDAwMDAwMDAwMDA9KDkP9Oy7fv1n/CnBUpRiUTEE1lbk/2bBdoRf76pU5O"),
+            (24, "AwMDAwMDAwMDAwMDAwMDAzWw5Zvv15Yp8w//jbPiGdS1H2r0AVD8Lzsn9IElFjqr"),
+            (32, "AwMDAwMDAwMDAwMDAwMDAyvNoMpZwyiqvvdlN4gE4Uvt0zMEr0OJBtOoO6Gy0dlF"),
+        ] {
+            let plain = open_cbc(&vec![2; key_bytes], b"key", &STANDARD.decode(value).unwrap());
+            assert_eq!(plain.unwrap(), br#"{"kind":"Secret"}"#);
+        }
+    }
+
     #[test]
     fn a_seed_of_any_length_fails_without_a_panic() {
         let object = EncryptedObject { data: vec![0; 80], is_seed: true, ..Default::default() };
