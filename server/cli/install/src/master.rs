@@ -445,6 +445,9 @@ pub fn registries(args: &Args) -> Result<Option<Vec<u8>>> {
     let default = Some(Path::new(K3S_REGISTRIES)).filter(|path| path.exists());
     let Some(path) = args.registries.as_deref().or(default) else { return Ok(None) };
     let text = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
+    if args.registries.is_none() && registries::is_empty(&text) {
+        return Ok(None);
+    }
     let place =
         || format!("{}{}", path.display(), trireme_process::config_file::whitespace_hint(&text));
     Registries::parse(&text).with_context(place)?;

@@ -42,8 +42,8 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
     let read = |name: &str| fs::read(directory.join(name)).unwrap_or_else(|_| b"{}".to_vec());
     let mut saved: SavedInstallation = api_json::from_slice(&read("installation.json"))
         .context("the backup's installation.json")?;
-    let mut server = settings_file::parse(&String::from_utf8_lossy(&read("server.yaml")))
-        .context("the backup's server.yaml")?;
+    let mut server =
+        settings_file::parse_saved(&read("server.yaml")).context("the backup's server.yaml")?;
 
     if args.restore.drill {
         redirect_drill_backups(&mut server, args)?;

@@ -25,7 +25,7 @@ use crate::args::{Args, JoinToken};
 use crate::layout::{Installation, PEER_PORT, SERVER_SETTINGS, Settings};
 use crate::settings_change::{self, BY_INSTALL, Keys, SettingsChange};
 use crate::steps::Steps;
-use crate::{cluster_settings, losses, master, preflight, settings, units};
+use crate::{cluster_settings, losses, master, preflight, settings, settings_file, units};
 
 /// With another value the master or the node would start without its data, or beside its running
 /// containers.
@@ -118,6 +118,8 @@ fn check(args: &Args, earlier: &Installation, next: &Installation) -> Result<Set
     // A restore and a join bring files that the settings may name.
     if !args.restore.is_given() && args.token.is_none() {
         change.check_start()?;
+        // Flags that edit the master's settings may be their repair, and were checked above.
+        settings_file::check_for_upgrade(change.of_master().is_none())?;
     }
     Ok(change)
 }

@@ -104,8 +104,7 @@ pub async fn master(
 /// The data directory according to the settings and not the record, because the administrator may
 /// have moved it.
 fn data_dir() -> Result<PathBuf> {
-    let mut settings =
-        settings_file::parse(&fs::read_to_string(SERVER_SETTINGS)?).context(SERVER_SETTINGS)?;
+    let mut settings = settings_file::read(SERVER_SETTINGS)?;
     let path = settings.get_mut("data-dir").and_then(Vec::pop);
     path.map(PathBuf::from).with_context(|| format!("{SERVER_SETTINGS} has no data-dir"))
 }
