@@ -52,6 +52,8 @@ mod outages;
 mod page;
 #[path = "store/recipes.rs"]
 mod recipes;
+#[path = "operations/pod_security.rs"]
+mod pod_security;
 #[path = "operations/relocation.rs"]
 mod relocation;
 #[path = "kubernetes/request_size.rs"]

@@ -2,11 +2,13 @@
 //! take other namespaces' traffic.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use api_json::{Value, json};
-use api_rest::{AdmissionChain, AdmissionSettings};
+use api_rest::{AdmissionChain, AdmissionSettings, bootstrap};
 use http::Method;
 use raft_state::store::Store;
+use tests_solo::FollowerStore;
 
 use super::{DEFAULT, Files, RBAC, binding, server};
 use crate::server::{Answer, Server};
@@ -18,6 +20,10 @@ const MERGE: &str = "application/merge-patch+json";
 
 /// The term of a `trireme server`, with these `defaults` of PodSecurity in its file.
 async fn begin_term(before: &Server, defaults: Option<&str>) -> Server {
+    begin_term_over(before.store.clone(), before, defaults).await
+}
+
+async fn begin_term_over(front: Arc<dyn Store>, before: &Server, defaults: Option<&str>) -> Server {
     let chain = AdmissionChain::new(&[], &["ServiceAccount".to_owned()]).unwrap();
     let mut settings = defaults.map_or_else(AdmissionSettings::default, |defaults| {
         let file = format!(
@@ -32,7 +38,7 @@ async fn begin_term(before: &Server, defaults: Option<&str>) -> Server {
         config.admission = chain;
         config.admission_settings = Arc::new(settings);
     };
-    before.member(before.store.clone(), configure).await
+    before.member(front, configure).await
 }
 
 /// A cluster that admits every pod.
@@ -147,6 +153,24 @@ async fn no_webhook_refuses_the_labels_of_many_namespaces() {
     for name in &names {
         assert_eq!(server.level(name).await, "privileged");
     }
+    assert_eq!(server.add_pod("default", true).await.code, 403);
+}
+
+#[tokio::test]
+async fn the_rule_waits_for_a_label_that_has_failed() {
+    let before = permissive().await;
+    before.add_namespace("agents", json!({"changed": "after"})).await;
+    before.add_pod("agents", true).await.ok();
+    let contended = FollowerStore::of(before.store.clone());
+    contended.competing_writes.store(1, Ordering::SeqCst);
+
+    let server = begin_term_over(contended, &before, None).await;
+    assert!(bootstrap::is_unfinished(&server.api));
+    server.add_pod("agents", true).await.ok();
+
+    server.keep().await.unwrap();
+    assert!(!bootstrap::is_unfinished(&server.api));
+    assert_eq!(server.level("agents").await, "privileged");
     assert_eq!(server.add_pod("default", true).await.code, 403);
 }
 
