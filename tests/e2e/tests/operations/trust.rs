@@ -5,6 +5,8 @@
 mod catching_up;
 #[path = "trust/encryption.rs"]
 mod encryption;
+#[path = "trust/handshakes.rs"]
+mod handshakes;
 #[path = "trust/joining.rs"]
 mod joining;
 #[path = "trust/overwriting.rs"]
