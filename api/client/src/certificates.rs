@@ -35,7 +35,7 @@ impl PemFiles {
 
     fn reread(&self, pem: &str) -> std::io::Result<String> {
         let Some(path) = self.0.get(pem) else { return Ok(pem.to_owned()) };
-        crate::config::read_text(path)
+        crate::text_file::read_text(path)
     }
 }
 

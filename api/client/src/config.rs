@@ -9,6 +9,7 @@ use granit_parser::{Event, Parser, ScalarStyle};
 
 use crate::certificates::PemFiles;
 use crate::masters::Token;
+use crate::text_file::read_text;
 use crate::{Client, Error, Options, Tls};
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -164,11 +165,6 @@ fn read(path: &Path) -> Result<String, Error> {
     read_text(path).map_err(|error| Error::Setup(format!("{}: {error}", path.display())))
 }
 
-/// Reads a token or PEM blocks.
-pub(crate) fn read_text(path: &Path) -> std::io::Result<String> {
-    Ok(api_text::decode_lossy(&std::fs::read(path)?).into_owned())
-}
-
 /// The first YAML document, with all scalars as strings, `true` or null.
 fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
     let text = api_text::decode(bytes).map_err(|error| error.to_string())?;
@@ -212,13 +208,6 @@ fn parse_yaml(bytes: &[u8]) -> Result<Value, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_token_file_may_be_utf16() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&file, b"\xff\xfea\0b\0\r\0\n\0").unwrap();
-        assert_eq!(read_text(file.path()).unwrap(), "ab\r\n");
-    }
 
     #[test]
     fn utf16_with_wrapped_base64_is_read() {

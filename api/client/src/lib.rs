@@ -40,6 +40,7 @@ mod objects;
 mod session;
 mod store;
 mod store_service;
+mod text_file;
 mod unverified_tls;
 mod watch;
 

@@ -249,7 +249,7 @@ impl Masters {
         let token = match &self.token {
             None => return Ok(request),
             Some(Token::Text(token)) => token.clone(),
-            Some(Token::File(path)) => crate::config::read_text(path)
+            Some(Token::File(path)) => crate::text_file::read_text(path)
                 .map_err(|error| Status::unauthenticated(format!("{}: {error}", path.display())))?,
         };
 
