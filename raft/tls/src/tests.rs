@@ -14,7 +14,9 @@ struct Peers(rcgen::CertifiedKey<rcgen::KeyPair>);
 
 impl Peers {
     fn new() -> Self {
-        Self(rcgen::generate_simple_self_signed(["master".to_owned()]).unwrap())
+        let signing_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let params = rcgen::CertificateParams::new(["master".to_owned()]).unwrap();
+        Self(rcgen::CertifiedKey { cert: params.self_signed(&signing_key).unwrap(), signing_key })
     }
 
     fn client(&self, provider: CryptoProvider) -> ClientConfig {
