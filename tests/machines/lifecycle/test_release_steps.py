@@ -127,3 +127,17 @@ class ReleaseSteps(DatabaseCase):
         for flags in ("--dry-run", ""):
             self.fails("m1", f"trireme upgrade {flags} /tmp/older", "nothing was changed", "level 11", "release by release", "restore a backup")
         self.assertEqual(self.on("m1", STATE), before)
+
+    def test_a_master_does_not_start_in_a_cluster_at_a_low_level(self) -> None:
+        self.power_on("m1", "m2")
+        self.provide_release()
+        self.on("m1", "old install --no-node --server-setting level=9")
+        join = f"{self.join_command('m1', 'trireme cluster add', NEW)} --no-node"
+        self.fails("m2", join, "was added, but not started", "`trireme cluster remove m2`", "m1 has the setting level=9")
+        self.fails("m2", join, "nothing was changed", "m1 has the setting level=9")
+        self.on("m2", "! systemctl is-active trireme-server")
+
+        self.on("m1", "trireme cluster remove m2; trireme install --unset level")
+        self.on("m2", "trireme uninstall --yes")
+        self.wait_for_level(self.level_of(OLD))
+        self.assertIn("m2 serves.", self.on("m2", f"{self.join_command('m1', 'trireme cluster add', NEW)} --no-node"))
