@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::IsTerminal;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -511,23 +512,35 @@ async fn publish_registries(steps: &Steps, client: &Client, args: &Args) -> Resu
     Ok(())
 }
 
-/// Creates tokens for two masters and for nodes, and prints the commands that use them.
-async fn print_join_commands(installation: &Installation) -> Result<()> {
-    let api = installation.api();
-    let access = access(vec![api.to_string()])?;
-    let cluster = cluster_client(access.clone())?;
-    let node_token = NodeToken::generate(&access.ca_pem)?;
+/// Says how two more masters join, by `command`. Only a terminal gets their tokens: each yields the
+/// CA's key, and other output ends up in logs.
+pub async fn print_master_tokens(access: api_kube::Options, command: &str) -> Result<()> {
+    if !std::io::stdout().is_terminal() {
+        say!("For three masters, run `trireme cluster add` here for each of two more machines.");
+        return Ok(());
+    }
 
+    say!("For three masters, run one of these on each of two more machines within an hour:\n");
+    let cluster = cluster_client(access)?;
     for _ in 0..2 {
         let request =
             api_client::v1::CreateTokenRequest { ttl_s: TOKEN_TTL_S, ..Default::default() };
-        let token = cluster.create_token(request).await?.token;
-        say!("  trireme install --join {api} --token {token}");
+        say!("  {command} --token {}", cluster.create_token(request).await?.token);
     }
+    Ok(())
+}
+
+/// Creates tokens for masters and for nodes, and prints the commands that use them.
+async fn print_join_commands(installation: &Installation) -> Result<()> {
+    let api = installation.api();
+    let access = access(vec![api.to_string()])?;
+    let node_token = NodeToken::generate(&access.ca_pem)?;
+    print_master_tokens(access.clone(), &format!("trireme install --join {api}")).await?;
 
     let expiration = api_types::time::rfc3339(now_us() + i64::from(TOKEN_TTL_S) * 1_000_000);
     Client::new(access)?.create(SECRETS, &node_token.secret(&expiration)).await?;
-    say!("\nAnd on any number of nodes:\n\n  trireme install --join {api} --token {node_token}\n");
+    say!("\nOn any number of nodes, within an hour:\n");
+    say!("  trireme install --join {api} --token {node_token}\n");
     Ok(())
 }
 
@@ -539,9 +552,7 @@ pub async fn print_next_steps(installation: &Installation) {
     if !is_default {
         say!("  export KUBECONFIG={}", kubeconfig::INSTALLED);
     }
-    say!(
-        "  kubectl get nodes\n\nFor three masters, run one of these on each of two more machines within an hour:\n"
-    );
+    say!("  kubectl get nodes\n");
     if let Err(error) = print_join_commands(installation).await {
         say!("\nwarning: the cluster has refused a token: {error:#}\n");
     }
@@ -558,7 +569,7 @@ pub async fn print_next_steps(installation: &Installation) {
         "Keep them and the recovery key off this machine: `trireme install --restore` needs both. Save the key now:\n"
     );
     say!("  (umask 077; trireme snapshot recovery-key > recovery.key)");
-    let volumes = installation.root_dir().join("local-volumes");
+    let volumes = installation.volumes_dir();
     say!(
         "\nBackups hold no volumes. Back up {} on each node with a tool such as restic.",
         volumes.display()

@@ -24,6 +24,10 @@ const RESTORED_MACHINE_SETTINGS: [&str; 7] =
 /// Settings by which a cluster claims addresses and load balancers. A drill would take them from
 /// its source.
 const CLAIMED_ADDRESSES: [&str; 3] = ["cloud-provider", "load-balancer-pool", "virtual-address"];
+/// The beginnings of the settings by which a master calls other systems: webhooks for audit and
+/// access, a collector of traces, and the scheduler's extenders. A drill leaves them out.
+const OUTBOUND_SETTINGS: [&str; 5] =
+    ["audit-", "authentication-token-webhook-", "authorization-", "otlp-", "scheduler-config"];
 const PASSPHRASE: &str = "backup-passphrase-file";
 
 /// The part of `installation.json` that a restore uses.
@@ -49,6 +53,8 @@ pub(super) fn apply(directory: &Path, address: IpAddr, args: &mut Args) -> Resul
         redirect_drill_backups(&mut server, args)?;
         server.retain(|key, _| !CLAIMED_ADDRESSES.contains(&key.as_str()));
         saved.shared.virtual_address = None;
+        server.retain(|key, _| !OUTBOUND_SETTINGS.iter().any(|start| key.starts_with(start)));
+        add(&mut args.server_settings, [("isolated".to_owned(), vec!["true".to_owned()])].into());
     }
 
     // Earlier backups have that file, so the stolen key would lead to the new one.
@@ -200,12 +206,23 @@ mod tests {
             drill.server_settings,
             [
                 ("backup-to".to_owned(), format!("{BACKUPS}/drill")),
+                ("isolated".to_owned(), "true".to_owned()),
                 ("backup-keep".to_owned(), "9".to_owned())
             ]
         );
         assert_eq!(drill.virtual_address, None);
         assert!(applied("--restore=copy --drill --server-setting=backup-to=s3://b/p/").is_err());
         assert!(applied(&format!("--restore={BACKUPS}/a.backup --drill")).is_err());
+    }
+
+    #[test]
+    fn a_drill_takes_no_webhook_of_its_source() {
+        let saved = "{audit-webhook-config-file: a, authentication-token-webhook-config-file: b, \
+                     authorization-mode: 'RBAC,Webhook', authorization-webhook-config-file: c, \
+                     scheduler-config: d, otlp-endpoint: 'http://e'}";
+        assert_eq!(apply_to(saved, "--restore=b").unwrap().server_settings.len(), 6);
+        let drill = apply_to(saved, "--restore=b --drill").unwrap().server_settings;
+        assert_eq!(Vec::from_iter(drill.iter().map(|(key, _)| key)), ["backup-to", "isolated"]);
     }
 
     #[test]

@@ -137,11 +137,11 @@ async fn announce(
         cluster_settings::warn_of_own_value(setting.key());
     }
 
-    // A master that is down cannot tell what it has, and this command may be its repair.
-    if !changed.is_empty()
-        && let Ok(report) = master::report(&earlier.api().to_string()).await
-    {
-        let losses = losses::of_data(before, after, &report, now_us().unsigned_abs() / 1_000_000);
+    if !changed.is_empty() {
+        // A master that is down cannot tell what it has, and this command may be its repair.
+        let report = master::report(&earlier.api().to_string()).await.ok();
+        let now_s = now_us().unsigned_abs() / 1_000_000;
+        let losses = losses::of_data(before, after, report.as_ref(), now_s);
         losses::confirm(losses, args.confirmation, args.dry_run)?;
     }
     Ok(())

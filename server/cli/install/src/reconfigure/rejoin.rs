@@ -42,7 +42,7 @@ pub async fn node(
     node_identity::check_token(args, &earlier.name, token).await.context("nothing was changed")?;
     if !steps.is_dry_run {
         args.confirmation
-            .ask("The token's cluster has another CA. Pods that it does not know will stop; local volumes stay.")?;
+            .require("The token's cluster has another CA. Pods that it does not know will stop; local volumes stay.")?;
     }
     upgrade::distrust_keys(steps)?;
     stop(steps, units::NODE)
@@ -66,7 +66,7 @@ pub async fn master(
     let data_dir = data_dir()?;
     let aside = aside_directory(&data_dir);
     if !steps.is_dry_run && data_dir.join("state").exists() {
-        args.confirmation.ask(&format!(
+        args.confirmation.require(&format!(
             "This master will take the cluster's data. Its own moves to {}.",
             aside.display()
         ))?;
