@@ -296,7 +296,10 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
     let client = Client::new(verified_access(installation.join.clone())?)?;
     upgrade::levels::check_running_cluster(installation).await.with_context(|| {
         let name = &installation.name;
-        format!("{name} was added, but not started (`trireme cluster remove {name}` undoes that)")
+        format!(
+            "{name} was added, but not started. To undo that, run `trireme cluster remove {name}` \
+             on a master, and `trireme uninstall` here"
+        )
     })?;
     node_identity::claim_for_master(&client, installation).await?;
     match client.get(&format!("{CONFIG_MAPS}/{SHARED}")).await {
