@@ -149,6 +149,14 @@ fn random_txn(rng: &mut StdRng, leases: &[i64], depth: u8) -> v1::TxnRequest {
     txn
 }
 
+/// A client without credentials or retries.
+async fn bare_store(cluster: &Cluster) -> Result<StoreClient<Channel>> {
+    let ca = Certificate::from_pem(std::fs::read(cluster.dir().join("ca.crt"))?);
+    let endpoint = Endpoint::from_shared(format!("https://{}", cluster.api(0)))?;
+    let channel = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca))?.connect().await?;
+    Ok(StoreClient::new(channel))
+}
+
 fn with_token<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
     let header = format!("Bearer {token}").parse().expect("a header");
@@ -219,10 +227,7 @@ async fn random_calls_are_refused_as_the_model_says() -> Result<()> {
     let rest = cluster.client(0).await?;
     let admin = Config::from_kubeconfig(&cluster.dir().join("kubeconfig"))?.connect()?;
     let tokens = [create_user(&rest, USERS[0]).await?, create_user(&rest, USERS[1]).await?];
-    let ca = Certificate::from_pem(std::fs::read(cluster.dir().join("ca.crt"))?);
-    let endpoint = Endpoint::from_shared(format!("https://{}", cluster.api(0)))?;
-    let channel = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca))?.connect().await?;
-    let mut store = StoreClient::new(channel);
+    let mut store = bare_store(&cluster).await?;
 
     let mut outcomes = BTreeSet::new();
     for seed in 0..SEEDS {
@@ -405,15 +410,24 @@ async fn a_grantee_that_fills_the_store_in_a_burst_is_refused_alone() -> Result<
     let queue = grantee(&cluster, "queue", "/queue/*").await?;
     let shop = grantee(&cluster, "shop", "/shop/*").await?;
 
-    // Twice the budget, all at once.
-    let puts = (0..160).map(|number| queue.put(format!("/queue/{number}"), vec![0; 100_000]));
+    // Twice the budget, all at once. The library would retry each refusal until its deadline.
+    let store = bare_store(&cluster).await?;
+    let token = std::fs::read_to_string(cluster.dir().join("queue/token"))?;
+    let puts = (0..160).map(|number| {
+        let key = format!("/queue/{number}").into();
+        let put = v1::PutOp { key, value: vec![0; 100_000].into(), lease: 0 };
+        let then = vec![v1::Op { op: Some(v1::op::Op::Put(put)) }];
+        let txn = v1::TxnRequest { then, ..Default::default() };
+        let request = with_token(&token, txn);
+        let mut store = store.clone();
+        async move { store.txn(request).await }
+    });
     let answers = futures::future::join_all(puts).await;
-    let refusals: Vec<Error> = answers.into_iter().filter_map(Result::err).collect();
+    let refusals: Vec<Status> = answers.into_iter().filter_map(Result::err).collect();
     assert!((93..120).contains(&refusals.len()), "{}", refusals.len());
     for refusal in refusals {
-        let said = format!("{refusal:?}").replace('\\', "");
-        assert_eq!(refusal.code(), Some(Code::ResourceExhausted), "{said}");
-        assert!(said.contains(r#"cannot grow "/queue/*""#), "{said}");
+        assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
+        assert!(refusal.message().contains(r#"cannot grow "/queue/*""#), "{refusal}");
     }
 
     shop.put("/shop/a", vec![0; 100_000]).await?;
