@@ -79,10 +79,13 @@ class Tenant(InstallationCase):
 
         expose = "expose pod janes --port=81 --target-port=8080"
         for address in (cluster_ip, machine):
-            self.refuses(f"{expose} --external-ip={address}", "may write Services in all namespaces")
+            self.refuses(f"{expose} --external-ip={address}", "may write services in all namespaces")
         self.refuses(f"{expose} --cluster-ip={cluster_ip}", "already allocated")
 
         self.refuses("""patch service kubernetes -p '{"spec": {"selector": {"run": "janes"}}}'""", "how all pods reach the API")
+        self.on("m1", f"{BANK} create ingress banks --rule='bank.example/*=banks:81'")
+        self.refuses("create ingress janes --rule='bank.example/login=janes:81'", "the host bank.example would take requests")
+        self.on("m1", f"{JANE} create ingress janes --rule='shop.example/*=janes:81'")
 
         # One load balancer asks for the other namespace's port, and one that has the machine's address moves there.
         self.on("m1", f"{JANE} {expose} --name=a --type=LoadBalancer")

@@ -1,39 +1,48 @@
-//! ServiceTraffic: a change by which a Service would get other namespaces' traffic needs the right
-//! to write the Services of all namespaces. Who has that can redirect their traffic anyway.
+//! ServiceTraffic: a Service or an Ingress that would get other namespaces' traffic needs the right
+//! to write its kind in all namespaces. Who has that can redirect their traffic anyway.
 //!
-//! What a Service already has stays, so that it can still be updated.
+//! What an object already has stays, so that it can still be updated.
 
 use std::collections::BTreeSet;
 
+use api_json::Value;
 use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
+use api_kinds::networking::ingress::INGRESS;
 use api_types::View;
 use api_types::core::{Node, Service, ServicePort};
+use api_types::networking::Ingress;
 
-use crate::review::{Permission, Plugin, Refusal, Review, validating};
+use crate::review::{Permission, Plugin, Refusal, Review};
 
 /// The plugin's name. kube-apiserver has none like it.
 pub const SERVICE_TRAFFIC: &str = "ServiceTraffic";
 
 pub(super) const PLUGIN: Plugin =
-    Plugin { validate: validating!(validate), ..Plugin::new(SERVICE_TRAFFIC, &["Service"]) };
+    Plugin { validate, ..Plugin::new(SERVICE_TRAFFIC, &["Service", "Ingress"]) };
 
-fn validate(review: &mut Review<'_>, service: &Service) -> Result<(), Refusal> {
+fn validate(review: &mut Review<'_>, object: &Value) -> Result<(), Refusal> {
     if !review.writes() {
         return Ok(());
     }
 
-    let old = Service::of(review.old);
-    let reason = api_service(review)
-        .or_else(|| added_external_ip(service, old))
-        .or_else(|| taken_balancer_port(review, service, old));
+    let reason = if review.kind.is(&SERVICE) {
+        let service = Service::of(object);
+        let old = Service::of(review.old);
+        api_service(review)
+            .or_else(|| added_external_ip(service, old))
+            .or_else(|| taken_balancer_port(review, service, old))
+    } else {
+        taken_host(review, Ingress::of(object))
+    };
+    let plural = review.kind.plural;
     let permission = |reason| Permission {
         verbs: vec!["create", "update", "patch"],
-        resource: SERVICE.plural.to_owned(),
+        resource: plural.to_owned(),
         namespace: String::new(),
         names: vec![String::new()],
         refusal: format!(
-            "{reason}. Only a user who may write Services in all namespaces can do that"
+            "{reason}. Only a user who may write {plural} in all namespaces can do that"
         ),
     };
     review.outcome.permissions.extend(reason.map(permission));
@@ -93,4 +102,39 @@ fn has_port(service: &Service, port: &ServicePort) -> bool {
     let is_same =
         |own: &ServicePort| own.port() == port.port() && own.protocol() == port.protocol();
     service.spec().ports().iter().any(is_same)
+}
+
+/// Ingress controllers merge the rules of all namespaces, and a longer path or an annotation wins.
+/// A host that the namespace already uses is its own. Classes do not count, because a controller
+/// may serve several.
+fn taken_host(review: &Review<'_>, ingress: &Ingress) -> Option<String> {
+    let mut added = &hosts(ingress) - &hosts(Ingress::of(review.old));
+    if added.is_empty() {
+        return None;
+    }
+    for own in review.list::<Ingress>(&INGRESS) {
+        added.retain(|host| !hosts(&own).contains(host));
+    }
+
+    let ingresses = review.cluster.list(&INGRESS, "", usize::MAX).map(Ingress::from_json);
+    let mut others = ingresses.filter(|other| other.metadata().namespace() != review.namespace);
+    let takes = |host: &str, other: &Ingress| hosts(other).iter().any(|named| covers(host, named));
+    let rule = match *others.find_map(|other| added.iter().find(|host| takes(host, &other)))? {
+        "" => "a rule without a host".to_owned(),
+        host => format!("the host {host}"),
+    };
+    Some(format!("spec.rules: {rule} would take requests from an Ingress of another namespace"))
+}
+
+/// The host of a rule for all hosts is empty.
+fn hosts(ingress: &Ingress) -> BTreeSet<&str> {
+    ingress.spec().rules().iter().map(|rule| rule.host()).collect()
+}
+
+/// Whether a rule matches all requests for a named host. A narrower rule beside a wildcard, or
+/// beside a rule for all hosts, is what these are for.
+fn covers(host: &str, named: &str) -> bool {
+    let parent = named.split_once('.').map(|(_, parent)| parent);
+    let is_wildcard_of = host.strip_prefix("*.").is_some_and(|domain| parent == Some(domain));
+    !named.is_empty() && (host.is_empty() || host == named || is_wildcard_of)
 }

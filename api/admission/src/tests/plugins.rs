@@ -185,7 +185,7 @@ fn optional_plugins_act_once_they_are_enabled() {
     )
     .unwrap();
     let scene = Scene { chain, ..Scene::new() }.with("services/old", service.clone());
-    Scene::new().expect("services/new", service.clone(), "may write Services in all namespaces");
+    Scene::new().expect("services/new", service.clone(), "may write services in all namespaces");
     scene.expect("services/new", service.clone(), "denied");
     scene.expect("services/old", service, "");
     let admitted = scene.admitted(

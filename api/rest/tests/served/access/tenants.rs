@@ -233,6 +233,35 @@ async fn only_a_cluster_wide_right_adds_an_external_ip() {
 }
 
 #[tokio::test]
+async fn a_tenants_ingress_takes_no_host_of_another_namespace() {
+    let server = server(|_| {}).await;
+    server.grant(json!({"verbs": ["*"], "apiGroups": ["*"], "resources": ["ingresses"]})).await;
+    let path =
+        |namespace: &str| format!("/apis/networking.k8s.io/v1/namespaces/{namespace}/ingresses");
+    let ingress = |host: &str| json!({"metadata": {"generateName": "i-"}, "spec": {"rules": [{"host": host}]}});
+    for host in ["bank.example", "shared.example", "*.apps.example", ""] {
+        server.post(&path("kube-public"), &ingress(host)).await.ok();
+    }
+    server.post(&path("default"), &ingress("shared.example")).await.ok();
+
+    for (host, code) in [
+        ("bank.example", 403),
+        ("*.example", 403),
+        ("*.apps.example", 403),
+        ("", 403),
+        ("shared.example", 201),
+        ("shop.apps.example", 201),
+        ("*.bank.example", 201),
+    ] {
+        assert_eq!(
+            server.post_as("jane", &path("default"), &ingress(host)).await.code,
+            code,
+            "{host}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_tenant_takes_neither_a_balancers_port_nor_the_api_service() {
     let server = server(|_| {}).await;
     server.grant(json!({"verbs": ["*"], "apiGroups": [""], "resources": ["services"]})).await;
