@@ -50,10 +50,10 @@ mod observe;
 mod outages;
 #[path = "operations/page.rs"]
 mod page;
-#[path = "store/recipes.rs"]
-mod recipes;
 #[path = "operations/pod_security.rs"]
 mod pod_security;
+#[path = "store/recipes.rs"]
+mod recipes;
 #[path = "operations/relocation.rs"]
 mod relocation;
 #[path = "kubernetes/request_size.rs"]

@@ -21,7 +21,6 @@ mod refusals;
 mod request_ids;
 mod server;
 mod sockets;
-mod tokens;
 mod warnings;
 mod watches;
 mod writes;

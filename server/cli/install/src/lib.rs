@@ -20,7 +20,6 @@ mod node;
 mod node_identity;
 mod preflight;
 mod private_master;
-mod quorum;
 mod reconfigure;
 mod runtime;
 mod settings;
@@ -69,7 +68,7 @@ pub fn run(mut args: Args) -> LocalBoxFuture<'static, Result<()>> {
         };
 
         if !changes_cluster && meets_other_builds(&installation)? {
-            let checked = upgrade::levels::check_running_cluster(&installation).await;
+            let checked = master::levels::check_running_cluster(&installation).await;
             checked.context("nothing was changed")?;
         }
 

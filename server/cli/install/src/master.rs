@@ -1,5 +1,8 @@
 //! The master of an installation: its user, certificates, settings, unit and kubeconfig.
 
+pub mod levels;
+mod quorum;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::IsTerminal;
@@ -26,14 +29,14 @@ use trireme_pki::{
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
+use self::quorum::MissingQuorum;
 use crate::args::{Args, JoinToken};
 use crate::layout::{
     API_PORT, BACKUPS, Installation, MANIFESTS, PEER_PORT, ROOT_KUBECONFIG, SERVER_SETTINGS, TLS,
     USER,
 };
-use crate::quorum::{self, MissingQuorum};
 use crate::steps::{Steps, output, own_program, wait_until};
-use crate::{cluster_settings, node_identity, settings, units, upgrade};
+use crate::{cluster_settings, node_identity, settings, units};
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
 const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
@@ -294,7 +297,7 @@ async fn join(steps: &Steps, args: &Args, installation: &mut Installation) -> Re
 
     authority()?.read_or_issue(&tls("admin"), &administrator())?;
     let client = Client::new(verified_access(installation.join.clone())?)?;
-    upgrade::levels::check_running_cluster(installation).await.with_context(|| {
+    levels::check_running_cluster(installation).await.with_context(|| {
         let name = &installation.name;
         format!(
             "{name} was added, but not started. To undo that, run `trireme cluster remove {name}` \

@@ -22,7 +22,14 @@ pub fn bytes(text: &str) -> Result<u64, &'static str> {
 /// # Errors
 /// Those of [`bytes`], and when the size is too small.
 pub fn limit(text: &str) -> Result<u64, &'static str> {
-    let bytes = bytes(text)?;
+    check_limit(bytes(text)?)
+}
+
+/// As [`limit`], for a size that is parsed already.
+///
+/// # Errors
+/// When the size is too small.
+pub fn check_limit(bytes: u64) -> Result<u64, &'static str> {
     if bytes == 0 || bytes >= 1 << 20 {
         Ok(bytes)
     } else {

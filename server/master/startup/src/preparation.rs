@@ -89,6 +89,7 @@ pub(super) fn check(args: &Args) -> Result<()> {
     errors.collect(KeyWrapping::new(secrets_key, args.encryption_provider_config.as_deref()));
     errors.collect(timing(args).check().map_err(anyhow::Error::from));
     errors.collect(args.access.check());
+    errors.collect(args.history.budget_bytes());
     errors.collect(args.backups.passphrase());
     errors.collect(args.traces.begin(&args.name));
     read_kubernetes(args, &mut errors);

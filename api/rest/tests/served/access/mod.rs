@@ -13,6 +13,7 @@ mod oidc;
 mod rbac;
 mod secrets;
 mod tenants;
+mod tokens;
 mod watch_tokens;
 mod webhooks;
 

@@ -20,10 +20,10 @@ use trireme_upgrade::{
 };
 
 use super::change::{self, MasterChange};
-use super::levels;
 use crate::backups::location;
 use crate::cluster_settings::mark_outdated_if_edited;
 use crate::layout::{BINARY, Installation, LIB};
+use crate::master::levels;
 use crate::steps::{Steps, output, wait_until};
 use crate::{kms, master, settings_change, units};
 

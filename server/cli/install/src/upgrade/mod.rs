@@ -9,7 +9,6 @@ mod change;
 mod comparison;
 pub mod config_set;
 pub mod key_rotation;
-pub(crate) mod levels;
 mod masters;
 mod pod_tokens;
 mod rollout;

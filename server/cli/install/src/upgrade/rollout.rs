@@ -22,9 +22,10 @@ use trireme_upgrade::{
     BINARY_BYTES_MAX, CHUNK_BYTES, MachineStatus, Order, Phase, SignedOrder, TRUSTED_KEYS, digest,
 };
 
+use super::Args;
 use super::change::MasterChange;
-use super::{Args, levels};
 use crate::layout::{BINARY, Installation, LIB};
+use crate::master::levels;
 use crate::steps::{Steps, repeat, wait_until};
 use crate::{cluster_settings, master};
 

@@ -9,7 +9,7 @@ use trireme_process::say;
 
 use crate::args::Args;
 use crate::layout::Installation;
-use crate::{master, units, upgrade};
+use crate::{master, units};
 
 /// The pause between two reports, each of which asks all members.
 const POLL: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ impl MissingQuorum {
     pub async fn detect(installation: &Installation) -> Result<Self> {
         loop {
             if let Ok(members) = master::members(&installation.api().to_string()).await {
-                upgrade::levels::check_members(&members)?;
+                master::levels::check_members(&members)?;
                 if let Some(missing) = Self::of(&members, &installation.name) {
                     return Ok(missing);
                 }

@@ -80,7 +80,7 @@ fn own_level_setting() -> Option<String> {
 }
 
 /// The highest level of a program. The error is what it printed instead.
-pub(super) fn of_program(path: &str) -> Result<u32, String> {
+pub fn of_program(path: &str) -> Result<u32, String> {
     let said = output(&["timeout", VERSION_LIMIT_S, path, "version", "--output=json"])
         .unwrap_or_else(|error| error.to_string());
     let version = api_json::from_slice::<Value>(said.as_bytes()).unwrap_or_default();
@@ -88,7 +88,7 @@ pub(super) fn of_program(path: &str) -> Result<u32, String> {
 }
 
 /// Fails unless a binary of this level may replace this build, in a cluster at `cluster_level`.
-pub(super) fn check_binary(level: u32, cluster_level: u32) -> Result<()> {
+pub fn check_binary(level: u32, cluster_level: u32) -> Result<()> {
     ensure!(
         level >= OLDEST_LEVEL,
         "the binary has feature level {level}, and a downgrade goes by one release, to \
