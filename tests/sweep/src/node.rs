@@ -33,6 +33,7 @@ pub(crate) fn run_pod(pod: &Value, node: &Value, now_us: i64) -> Value {
                 Action::RunSandbox { attempt } => {
                     let ips = vec!["10.244.0.2".to_owned()];
                     observed.sandboxes.push(Sandbox {
+                        is_legacy: false,
                         id: "s".to_owned(),
                         attempt,
                         ready: true,

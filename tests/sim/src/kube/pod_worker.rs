@@ -77,7 +77,9 @@ impl PodWorker {
             Action::Mount => self.observed.mounted = true,
             Action::RunSandbox { attempt } => {
                 let (id, ips) = (format!("sandbox{attempt}"), vec!["10.2.0.1".to_owned()]);
-                self.observed.sandboxes.insert(0, Sandbox { id, attempt, ready: true, ips });
+                self.observed
+                    .sandboxes
+                    .insert(0, Sandbox { is_legacy: false, id, attempt, ready: true, ips });
             }
             Action::Start { name, attempt, backoff_us } => {
                 let (id, ready_at_us) =
