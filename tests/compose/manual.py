@@ -25,7 +25,8 @@ def upgrade(project: Project, masters: str, others: str) -> None:
 
 
 def add_again(project: Project, script: str) -> None:
-    shell("docker compose run --rm cluster remove m3 --yes; docker rm --force test-m3-1; docker volume rm test_m3-data; docker compose up -d m3")
+    shell("docker compose run --rm cluster remove m3 --yes; docker rm --force test-m3-1; "
+          "docker volume rm test_m3-data; docker compose up -d m3")
     wait_for("the refusal without a token", lambda: "m3 was removed" in shell("docker logs test-m3-1 2>&1"))
     shell(script)
 

@@ -78,7 +78,8 @@ class ReleaseSteps(DatabaseCase):
         self.on("m1", """kubectl create secret generic kept --from-literal=a=b
             kubectl run other --image=a.example.test/nginx:1 --overrides='{"spec": {"nodeName": "n1"}}'
             kubectl wait --for=condition=Ready pod/other --timeout=120s""")
-        objects = "kubectl get pods,services,nodes,serviceaccounts -o jsonpath={..metadata.uid}; kubectl get secret kept -o jsonpath={.data}"
+        objects = "kubectl get pods,services,nodes,serviceaccounts -o jsonpath={..metadata.uid}; "
+        objects += "kubectl get secret kept -o jsonpath={.data}"
         containers = [self.on(name, "pgrep nginx") for name in ("m1", "n1")]
         before = self.on("m1", objects)
 
@@ -125,7 +126,8 @@ class ReleaseSteps(DatabaseCase):
         self.on("m1", "cc -x c -o /tmp/older -; chmod -x /tmp/older", source)
         before = self.on("m1", STATE)
         for flags in ("--dry-run", ""):
-            self.fails("m1", f"trireme upgrade {flags} /tmp/older", "nothing was changed", "level 11", "release by release", "restore a backup")
+            self.fails("m1", f"trireme upgrade {flags} /tmp/older",
+                       "nothing was changed", "level 11", "release by release", "restore a backup")
         self.assertEqual(self.on("m1", STATE), before)
 
     def test_a_master_does_not_start_in_a_cluster_at_a_low_level(self) -> None:

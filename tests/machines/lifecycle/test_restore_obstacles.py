@@ -64,6 +64,7 @@ class RestoreObstacles(DatabaseCase):
         self.on("m1", f"trireme install --no-node --server-setting=data-dir=/var/lib/trireme/data; cp -r {location}/. {BACKUPS}")
         self.on("m1", "echo other,joe,2 >/opt/tokens; trireme config set token-auth-file=/opt/tokens")
         self.fails("m1", f"{RESTORE} --recovery-key=recovery.key", STOP)
-        self.on("m1", f"{STOP}; mv /var/lib/trireme/data /var/lib/old; {RESTORE} --recovery-key=recovery.key --yes; kubectl get secret kept")
+        self.on("m1", f"{STOP}; mv /var/lib/trireme/data /var/lib/old; {RESTORE} --recovery-key=recovery.key --yes; "
+                      "kubectl get secret kept")
         self.on("m1", "cd /etc/trireme; grep jane token-auth-file; grep joe token-auth-file.replaced-*")
         self.fails("m1", "trireme snapshot list /var/mistyped", "No such file")
