@@ -48,8 +48,9 @@ impl FeatureLevels {
     /// Takes the state with which this member starts. Only this state can close the gate: a member
     /// that joins passes through old levels while it applies the log.
     pub(crate) fn open(&self, applied: watch::Receiver<AppliedState>) {
-        let AppliedState { index, feature_level, .. } = *applied.borrow();
-        if index > 0 {
+        let AppliedState { index, revision, feature_level, .. } = *applied.borrow();
+        // A restored state has keys, and no entries.
+        if index > 0 || revision > 1 {
             self.observe(feature_level.unwrap_or_default());
         }
         let is_first = self.applied.set(applied).is_ok();
@@ -79,8 +80,8 @@ impl FeatureLevels {
     pub(crate) fn observe(&self, level: u32) {
         if level < OLDEST_LEVEL {
             self.may_have_older_member.store(true, Ordering::Relaxed);
-        } else if self.cluster() > OLDEST_LEVEL {
-            // The stored level closes the gate from here on, so that a downgrade can open it.
+        } else if self.stored() >= Some(OLDEST_LEVEL) {
+            // The stored level decides from here on, as after a restart.
             self.may_have_older_member.store(false, Ordering::Relaxed);
         }
     }
@@ -110,8 +111,8 @@ impl FeatureLevels {
         } else if self.cluster().min(self.own) > OLDEST_LEVEL {
             format!(
                 "this master does not run beside masters of 0.6.0 or earlier, because the cluster \
-                 is at feature level {FEATURE_LEVEL}. Upgrade them. To go back to 0.6.0, first \
-                 start one master of this release with `level` set to {OLDEST_LEVEL}"
+                 was at feature level {FEATURE_LEVEL} when it last heard. Upgrade them. To go back \
+                 to 0.6.0, first start this master with `level` set to {OLDEST_LEVEL}"
             )
         } else {
             return Ok(());
@@ -150,7 +151,7 @@ mod tests {
         // The last column is what a leader stores while a member is silent.
         for (what, own, index, stored, level, is_open, to_store) in [
             ("empty", 13, 0, None, 12, true, None),
-            ("restored", 13, 5, None, 12, false, Some(13)),
+            ("of 0.2.0", 13, 5, None, 12, false, Some(13)),
             ("of 0.5.0", 13, 5, Some(11), 12, false, Some(13)),
             ("of 0.2.0, with a forgotten setting", 9, 5, Some(9), 12, false, Some(12)),
             ("of 0.6.0", 13, 5, Some(12), 12, true, None),
@@ -176,6 +177,21 @@ mod tests {
         levels.observe(11);
         levels.observe(12);
         assert!(!accepts_old_peers(&levels));
+    }
+
+    #[test]
+    fn a_restored_state_closes_the_gate_until_a_level_is_stored() {
+        let (sender, applied) =
+            watch::channel(AppliedState { revision: 9, ..AppliedState::default() });
+        let levels = FeatureLevels::new(OLDEST_LEVEL);
+        levels.open(applied);
+        levels.observe(12);
+        assert!(!accepts_old_peers(&levels));
+
+        let stored = levels.to_store(12, false);
+        sender.send_modify(|applied| applied.feature_level = stored);
+        levels.observe(12);
+        assert!(accepts_old_peers(&levels));
     }
 
     #[test]

@@ -144,6 +144,8 @@ fn compare(hashes: &BTreeMap<u64, u128>, voters: &BTreeSet<u64>) -> HashComparis
 struct Reports {
     /// The latest answer of each member, also of the leader itself.
     latest: BTreeMap<u64, pb::CompareResponse>,
+    /// The members whose latest check got no answer. One may return with another build.
+    silent: BTreeSet<u64>,
     /// By log index, then by member.
     hashes: BTreeMap<u64, BTreeMap<u64, u128>>,
     /// The latest index at which no hash had a majority, and when that was found.
@@ -278,8 +280,9 @@ impl ConsistencyChecker {
             return Vec::new();
         }
 
-        let have_all_reported =
-            members.iter().chain(&voters).all(|member| reports.latest.contains_key(member));
+        let has_reported =
+            |member| reports.latest.contains_key(member) && !reports.silent.contains(member);
+        let have_all_reported = members.iter().chain(&voters).all(has_reported);
         let reported = members.iter().filter_map(|member| reports.latest.get(member));
         let lowest = reported.map(|report| report.level).fold(levels.own(), u32::min);
         levels.observe(lowest);
@@ -333,8 +336,10 @@ impl ConsistencyChecker {
                 Err(_) => {}
             }
             reports.latest.insert(member, answer);
+            reports.silent.remove(&member);
         } else if let Some(earlier) = reports.latest.get_mut(&member) {
             earlier.is_low = false;
+            reports.silent.insert(member);
         }
 
         let disks = reports.disks(&voters);

@@ -16,6 +16,12 @@ async fn wait_for_setting(cluster: &Cluster, members: &[u64], setting: ClusterSe
     wait_for("the setting is stored", || members.iter().all(has_it).then_some(())).await;
 }
 
+/// Lowers a member's memory, and so waits until the leader has acted on a new report of it.
+async fn report_memory(cluster: &Cluster, id: u64, bytes: u64) {
+    cluster.node(id).metrics().memory_limit_bytes.store(bytes, Ordering::Relaxed);
+    wait_for_setting(cluster, &[id], ClusterSetting::VoterMemory, bytes).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn level_and_budget_outlast_a_power_cut_and_a_member() {
     let mut cluster = Cluster::start(3).await;
@@ -56,6 +62,28 @@ async fn level_and_budget_outlast_a_power_cut_and_a_member() {
     };
     wait_for("all have the new budget", || (1..=3).all(has_it).then_some(())).await;
     cluster.create(1, "more").await.expect("there is room again");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_level_does_not_rise_while_a_member_is_down() {
+    let mut cluster = Cluster::start(5).await;
+    let leader = cluster.leader().await;
+    let mut followers = (1..=5).filter(|id| *id != leader);
+    let (lowered, away) = (followers.next().expect("four"), followers.next().expect("four"));
+    cluster.stop(lowered).await;
+    let config = NodeConfig { level: OLDEST_LEVEL, ..cluster.config(lowered) };
+    cluster.nodes[lowered as usize - 1] = Some(cluster.try_start(config).await.expect("a start"));
+    wait_for_setting(&cluster, &[leader], ClusterSetting::FeatureLevel, OLDEST_LEVEL.into()).await;
+
+    cluster.stop(away).await;
+    report_memory(&cluster, leader, 1 << 30).await;
+    cluster.stop(lowered).await;
+    cluster.start_one(lowered).await;
+    report_memory(&cluster, lowered, 1 << 29).await;
+    assert_eq!(cluster.node(leader).levels().cluster(), OLDEST_LEVEL);
+
+    cluster.start_one(away).await;
+    wait_for_setting(&cluster, &[leader], ClusterSetting::FeatureLevel, FEATURE_LEVEL.into()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use futures::future::LocalBoxFuture;
-use raft_node::{Autopilot, FEATURE_LEVEL, Limits, Node, NodeConfig, PeerTls, Scrub};
+use raft_node::{Autopilot, Limits, Node, NodeConfig, PeerTls, Scrub};
 use raft_state::store::{MemberKind, Store};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -212,7 +212,7 @@ async fn start(config: &Config, data_dir: &DataDir, peer_port: &PeerPort) -> Res
             allows_even_voters: true,
             ..autopilot
         },
-        level: FEATURE_LEVEL,
+        level: config.level,
     };
 
     if let Some(bytes) = trireme_master::etcd_member::memory_limit_bytes() {

@@ -187,8 +187,7 @@ async fn kube_apiserver_goes_on_from_an_export() {
             .await;
         before.push(read(&own, collection, object).await);
     }
-    // A master signs for the first builds until it knows its cluster's level. "eyJhbGciOiJFUzI1NiI"
-    // is `{"alg":"ES256"`.
+    // "eyJhbGciOiJFUzI1NiI" is `{"alg":"ES256"`.
     let token = eventually("a token", async || {
         let issued = own
             .post("/api/v1/namespaces/default/serviceaccounts/a/token", &json!({"spec": {}}))

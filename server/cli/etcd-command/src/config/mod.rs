@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
-use raft_node::{Compaction, Timing};
+use raft_node::{Compaction, FEATURE_LEVEL, Timing};
 use trireme_envtest::Flags;
 use trireme_etcd_api::Settings;
 
@@ -58,6 +58,8 @@ pub(crate) struct Config {
     /// Whether etcd served the v2 API.
     pub(crate) enables_v2: bool,
     pub(crate) memory_budget_bytes: Option<u64>,
+    /// The highest feature level to use.
+    pub(crate) level: u32,
     pub(crate) skips_syncs: bool,
     pub(crate) log_filter: String,
     pub(crate) logs_json: bool,
@@ -102,6 +104,7 @@ impl Config {
             memory_budget_bytes: budget
                 .transpose()
                 .map_err(|why| anyhow!("--memory-budget: {why}"))?,
+            level: flags.take("level")?.unwrap_or(FEATURE_LEVEL),
             enables_v2,
             forces_new_cluster: flags.take_bool("force-new-cluster")? == Some(true),
             skips_syncs: flags.take_bool("unsafe-no-fsync")? == Some(true),

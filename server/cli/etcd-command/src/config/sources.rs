@@ -45,7 +45,12 @@ const SECURITY_SECTIONS: [&str; 2] = ["client-transport-security", "peer-transpo
 
 const OWN_FLAGS_HELP: &str = "Trireme adds these flags:
   --check               Only report whether this member can move in. Safe beside the running etcd
-  --memory-budget SIZE  Store size at which writes that grow it are refused, such as 512Mi [env: TRIREME_MEMORY_BUDGET]";
+  --memory-budget SIZE  Store size at which writes that grow it are refused, such as 512Mi [env: TRIREME_MEMORY_BUDGET]
+  --level LEVEL         Highest feature level to use. Lower it on one member before a downgrade [env: TRIREME_LEVEL]";
+
+/// Trireme's own flags with a value, and their variables. They count beside a configuration file.
+const OWN_FLAGS: [(&str, &str); 2] =
+    [("memory-budget", "TRIREME_MEMORY_BUDGET"), ("level", "TRIREME_LEVEL")];
 
 pub(crate) fn help() -> String {
     let flags: Vec<&str> = SUPPORTED.split(' ').collect();
@@ -99,8 +104,8 @@ impl Sources {
         let mut merged = Self::default();
         let mut variables = Flags::default();
         for (variable, value) in environment {
-            if variable == "TRIREME_MEMORY_BUDGET" {
-                merged.flags.push("memory-budget", &value.to_string_lossy());
+            if let Some((flag, _)) = OWN_FLAGS.iter().find(|(_, own)| variable == *own) {
+                merged.flags.push(flag, &value.to_string_lossy());
             }
             let name = variable
                 .to_string_lossy()
@@ -113,8 +118,10 @@ impl Sources {
                 variables.push(&name, value);
             }
         }
-        if let Some(budget) = line.take::<String>("memory-budget")? {
-            merged.flags.push("memory-budget", &budget);
+        for (flag, _) in OWN_FLAGS {
+            if let Some(value) = line.take::<String>(flag)? {
+                merged.flags.push(flag, &value);
+            }
         }
 
         if let Some(path) = line.take::<String>("config-file")?.or(variables.take("config-file")?) {
