@@ -105,7 +105,7 @@ groups:
           summary: Memory for clients is short, and {{ $labels.client }} holds {{ $value | humanize1024 }}B
           runbook: docs/operate/alerts.md#triremeclientmemoryshort
       - alert: TriremeStoreNearBudget
-        expr: max(trireme_store_size_bytes / trireme_store_memory_budget_bytes) > 0.8
+        expr: max(trireme_store_size_bytes / trireme_store_memory_budget_bytes) > 0.75
         for: 1m
         labels: {severity: warning}
         annotations:

@@ -126,9 +126,12 @@ fn taken_host(review: &Review<'_>, ingress: &Ingress) -> Option<String> {
     Some(format!("spec.rules: {rule} would take requests from an Ingress of another namespace"))
 }
 
-/// The host of a rule for all hosts is empty.
+/// The host of a rule for all hosts is empty. A certificate's hosts count too, because controllers
+/// choose among the certificates of all namespaces.
 fn hosts(ingress: &Ingress) -> BTreeSet<&str> {
-    ingress.spec().rules().iter().map(|rule| rule.host()).collect()
+    let spec = ingress.spec();
+    let certified = spec.tls().iter().flat_map(|tls| tls.hosts().iter());
+    spec.rules().iter().map(|rule| rule.host()).chain(certified).collect()
 }
 
 /// Whether a rule matches all requests for a named host. A narrower rule beside a wildcard, or

@@ -10,9 +10,11 @@ use std::sync::LazyLock;
 
 use api_json::Value;
 use api_kinds::Kind;
+use api_kinds::apps::replica_set::REPLICA_SET;
 use api_kinds::core::namespace::NAMESPACE;
 use api_kinds::pod::POD;
 use api_types::View;
+use api_types::apps::ReplicaSet;
 use api_types::core::{Namespace, Pod};
 
 use super::{Policy, pod_of, violations};
@@ -42,10 +44,19 @@ pub fn covers(namespace: &Namespace) -> bool {
 
 /// Whether the rule would refuse a pod, or the pods of a workload, in a namespace that it covers. A
 /// finished pod without an owner, as `kubectl debug` leaves one, has no successor to refuse.
+/// Nor has an old revision of a Deployment, whose current template is checked instead.
 pub fn would_stop(namespace: &Namespace, kind: &Kind, object: &Value) -> bool {
     if kind.is(&POD) {
         let pod = Pod::of(object);
         if pod.status().is_finished() && pod.metadata().owner_references().is_empty() {
+            return false;
+        }
+    }
+    if kind.is(&REPLICA_SET) {
+        let set = ReplicaSet::of(object);
+        let is_revision =
+            set.metadata().owner_references().iter().any(|it| it.kind() == "Deployment");
+        if is_revision && set.spec().replicas() == Some(0) {
             return false;
         }
     }
@@ -60,10 +71,44 @@ pub(crate) fn applies(review: &Review<'_>, namespace: &Namespace) -> bool {
         && review.get(&NAMESPACE, SYSTEM_NAMESPACE).as_ref().is_none_or(has_mark)
 }
 
-/// The end of a refusal or a warning: how to lift the rule.
-pub(crate) fn advice(namespace: &str) -> String {
+/// The end of a refusal or a warning: how to get by with the rule, or to lift it.
+pub(crate) fn advice(namespace: &str, subresource: &str) -> String {
+    // kubectl's default profile adds a capability. That is no reason to open a namespace.
+    if subresource == "ephemeralcontainers" {
+        return ". Run kubectl debug with --profile=baseline".to_owned();
+    }
     format!(
         ". Such a pod can control its machine. To allow that to all who create pods here, an \
          administrator runs: kubectl label namespace {namespace} {ENFORCE_LABEL}=privileged"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_old_revision_earns_no_label() {
+        for (owner, replicas, is_stopped) in
+            [("Deployment", 0, false), ("Deployment", 1, true), ("Rollout", 0, true)]
+        {
+            let set = json!({
+                "metadata": {"ownerReferences": [{"kind": owner}]},
+                "spec": {"replicas": replicas, "template": {"spec": {"hostNetwork": true}}},
+            });
+            let stops = would_stop(Namespace::absent(), &REPLICA_SET, &set);
+            assert_eq!(stops, is_stopped, "{owner}, {replicas}");
+        }
+    }
+
+    #[test]
+    fn debugging_a_pod_is_not_advised_to_open_its_namespace() {
+        assert!(advice("shop", "").contains("kubectl label namespace shop"));
+        assert_eq!(
+            advice("shop", "ephemeralcontainers"),
+            ". Run kubectl debug with --profile=baseline"
+        );
+    }
 }

@@ -61,9 +61,10 @@ fn check_pod(review: &mut Review<'_>, pod: &Pod) -> Result<(), Refusal> {
     let is_under_rule = default_rule::applies(review, namespace);
     let policy = Policy::of(namespace, defaults_of(review, is_under_rule));
     let name = review.namespace;
+    let subresource = review.subresource;
     let advice = || {
         let is_refused = is_under_rule && violations(policy.enforce, pod).next().is_some();
-        if is_refused { default_rule::advice(name) } else { String::new() }
+        if is_refused { default_rule::advice(name, subresource) } else { String::new() }
     };
 
     let outcome = &mut review.outcome;

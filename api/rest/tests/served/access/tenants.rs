@@ -259,6 +259,10 @@ async fn a_tenants_ingress_takes_no_host_of_another_namespace() {
             "{host}"
         );
     }
+
+    let mut certified = ingress("shared.example");
+    certified["spec"]["tls"] = json!([{"hosts": ["bank.example"], "secretName": "mine"}]);
+    assert_eq!(server.post_as("jane", &path("default"), &certified).await.code, 403);
 }
 
 #[tokio::test]

@@ -14,7 +14,7 @@ use trireme_install::Installation;
 use super::findings::Findings;
 
 /// A master without a quorum lets a list wait for a minute.
-const ANSWER_LIMIT: Duration = Duration::from_secs(10);
+pub(super) const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 /// A lost SYN is sent again after a second.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 

@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_admission::default_rule::{self, ENFORCE_LABEL, SYSTEM_NAMESPACE};
 use api_admission::pod_sources;
-use api_json::Value;
+use api_json::{Value, json};
 use api_kinds::Kind;
 use api_kinds::accessors::items;
+use api_kinds::core::namespace::NAMESPACE;
 use api_kube::{Client, Error};
 use api_types::View;
 use api_types::core::{Namespace, Service};
 use api_types::rbac::{PolicyRule, Role, RoleBinding, Subject};
 
-use super::access::get;
+use super::access::{ANSWER_LIMIT, get};
 use super::findings::Findings;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
@@ -58,14 +59,28 @@ async fn read_pod_creators(client: &Client) -> Result<Vec<String>, Error> {
         let list = get(client, &format!("{RBAC}/{scope}rolebindings")).await?;
         bindings.extend_from_slice(items(&list, "items"));
     }
-    Ok(pod_creators(&privileged(items(&namespaces, "items")), &roles, &bindings))
+    let privileged = privileged(items(&namespaces, "items"), admits_host_access(client).await);
+    Ok(pod_creators(&privileged, &roles, &bindings))
+}
+
+/// Whether a dry run of a pod with access to its machine passes in a namespace that nobody labels.
+/// The mark does not tell: a user's configuration of PodSecurity replaces the default rule.
+async fn admits_host_access(client: &Client) -> bool {
+    let pod = json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": "trireme-doctor"},
+        "spec": {"hostIPC": true, "containers": [{"name": "none", "image": "none"}]},
+    });
+    let dry_run = client.create("/api/v1/namespaces/kube-public/pods?dryRun=All", &pod);
+    matches!(tokio::time::timeout(ANSWER_LIMIT, dry_run).await, Ok(Ok(_)))
 }
 
 /// The names of the namespaces that admit every pod.
-fn privileged(namespaces: &[Value]) -> BTreeSet<&str> {
+fn privileged(namespaces: &[Value], admits_host_access: bool) -> BTreeSet<&str> {
     let all = || namespaces.iter().map(Namespace::of);
-    let is_enforced =
-        all().any(|it| it.metadata().name() == SYSTEM_NAMESPACE && default_rule::has_mark(it));
+    let is_enforced = !admits_host_access
+        && all().any(|it| it.metadata().name() == SYSTEM_NAMESPACE && default_rule::has_mark(it));
     let is_privileged = |it: &&Namespace| match it.metadata().labels().get(ENFORCE_LABEL) {
         Some(level) => level == "privileged",
         None => !(is_enforced && default_rule::covers(it)),
@@ -80,6 +95,8 @@ fn pod_creators(privileged: &BTreeSet<&str>, roles: &[Value], bindings: &[Value]
         .map(|role| ((role.metadata().namespace(), role.metadata().name()), role))
         .collect();
     let sources = pod_sources();
+    // Such a user can make the namespace privileged.
+    let may_label = |rule: &PolicyRule| writes(rule, &NAMESPACE);
 
     let mut administrators = BTreeSet::from(["Group system:masters".to_owned()]);
     let mut creators = BTreeMap::<&str, BTreeSet<String>>::new();
@@ -94,7 +111,7 @@ fn pod_creators(privileged: &BTreeSet<&str>, roles: &[Value], bindings: &[Value]
         if namespace.is_empty() && grants(&|rule| allows(rule, "*", "*", "*")) {
             administrators.extend(subjects);
         } else if !binding.metadata().labels().contains_key(DEFAULT_BINDING)
-            && (namespace.is_empty() || privileged.contains(namespace))
+            && (namespace.is_empty() || privileged.contains(namespace) || grants(&may_label))
             && grants(&|rule| sources.iter().any(|kind| writes(rule, kind)))
         {
             creators.entry(namespace).or_default().extend(subjects);
@@ -137,7 +154,6 @@ fn allows(rule: &PolicyRule, verb: &str, group: &str, resource: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use api_admission::default_rule::MARK;
-    use api_json::json;
 
     use super::*;
 
@@ -149,9 +165,10 @@ mod tests {
             json!({"metadata": {"name": "plain"}}),
             json!({"metadata": {"name": "strict", "labels": {ENFORCE_LABEL: "restricted"}}}),
         ];
-        assert_eq!(privileged(&namespaces), ["kube-system", "open", "plain"].into());
+        assert_eq!(privileged(&namespaces, false), ["kube-system", "open", "plain"].into());
         namespaces[0]["metadata"]["annotations"] = json!({MARK: "true"});
-        assert_eq!(privileged(&namespaces), ["kube-system", "open"].into());
+        assert_eq!(privileged(&namespaces, false), ["kube-system", "open"].into());
+        assert_eq!(privileged(&namespaces, true), ["kube-system", "open", "plain"].into());
     }
 
     #[test]
@@ -179,6 +196,7 @@ mod tests {
             binding("open", "deploy", "jane"),
             binding("open", "view", "reader"),
             binding("plain", "deploy", "tenant"),
+            binding("shop", "all", "owner"),
             binding("", "deploy", "robot"),
         ];
         assert_eq!(
@@ -186,6 +204,7 @@ mod tests {
             [
                 "User robot can control every machine, through pods in kube-system, open",
                 "User jane, User owner can control every machine, through pods in open",
+                "User owner can control every machine, through pods in shop",
             ]
         );
     }

@@ -162,6 +162,11 @@ impl Keys {
         let mut parts = rest.split(|byte| *byte == b':').map(String::from_utf8_lossy);
         let provider = parts.next().unwrap_or_default();
         let name = parts.nth(1).unwrap_or_default();
+        if provider == "trireme" {
+            bail!(
+                "it is a Secret of a Trireme cluster: use `trireme snapshot restore` with its recovery key"
+            );
+        }
         if provider == "kms" {
             bail!(
                 "it is encrypted by the KMS plugin {name}: give kube-apiserver's --encryption-provider-config, \
