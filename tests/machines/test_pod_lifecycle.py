@@ -79,10 +79,11 @@ class Lifecycle(unittest.TestCase):
         self.assertIn("answered", nodes.get("pods/drained/log"))
         self.event("drained", "LifecycleHTTPFallback")
 
-    def test_the_status_decides_a_probe_whose_body_stalls(self):
+    def test_a_probe_whose_body_stalls_does_not_succeed(self):
         probe = {"httpGet": {"port": 80}, "periodSeconds": 1}
         self.create("stalled", container(f"{SLOW_SERVER} {IDLE}", readinessProbe=probe))
-        self.assertTrue(first(nodes.until("pods/stalled", holds, 30))["ready"])
+        self.event("stalled", "Unhealthy")
+        self.assertFalse(first(nodes.call("GET", "pods/stalled"))["ready"])
 
     def test_a_startup_probe_gives_a_whole_period(self):
         # It fails the first time only.

@@ -255,6 +255,20 @@ mod tests {
     }
 
     #[test]
+    fn the_level_comes_from_its_flag_or_its_variable() {
+        for (line, variable, expected) in [
+            ("--name=a", "TRIREME_OTHER", raft_node::FEATURE_LEVEL),
+            ("--name=a", "TRIREME_LEVEL", 12),
+            ("--level=12", "TRIREME_OTHER", 12),
+        ] {
+            let flags = command_line(&[line.into()]).unwrap();
+            let merged = Sources::merge(flags, [(variable.into(), "12".into())].into_iter());
+            let config = crate::config::Config::read(merged.unwrap().flags, &mut Vec::new());
+            assert_eq!(config.unwrap().level, expected, "{line} {variable}");
+        }
+    }
+
+    #[test]
     fn flags_are_taken_ignored_or_refused() {
         for (line, expected) in [
             (
