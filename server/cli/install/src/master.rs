@@ -1,13 +1,13 @@
 //! The master of an installation: its user, certificates, settings, unit and kubeconfig.
 
+mod client;
 pub mod levels;
 mod quorum;
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::io::IsTerminal;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -20,15 +20,15 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use trireme_agent::registries::{self, Registries};
 use trireme_join::{JoinOptions, NodeToken};
-use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
-use trireme_operations::monitoring::report::{self, MasterReport};
 use trireme_pki::keyring::Keyring;
-use trireme_pki::{
-    CertificateAuthority, CertifiedKey, RESERVED_NAME, Subject, kubeconfig, read_file,
-};
+use trireme_pki::{CertifiedKey, Subject, kubeconfig};
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
+use self::client::tls;
+pub use self::client::{
+    access, authority, cluster_client, is_refused, known_addresses, report, verified_access,
+};
 use self::quorum::MissingQuorum;
 use crate::args::{Args, JoinToken};
 use crate::layout::{
@@ -45,19 +45,11 @@ const SHARED: &str = "trireme-installation";
 const K3S_REGISTRIES: &str = "/etc/rancher/k3s/registries.yaml";
 /// Time enough to log in to a few machines.
 pub const TOKEN_TTL_S: u32 = 3600;
-/// Longer than an election with its retries.
-const CALL_LIMIT: Duration = Duration::from_secs(30);
-/// How long a running master may take to send its report.
-const REPORT_LIMIT: Duration = Duration::from_secs(5);
 /// The privileges that the virtual address needs, and that the unit does not grant by default.
 const NETWORK_PRIVILEGES: &str = "AmbientCapabilities=CAP_NET_ADMIN CAP_NET_RAW
 CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW
 RestrictAddressFamilies=AF_NETLINK AF_PACKET
 ";
-
-fn tls(name: &str) -> PathBuf {
-    Path::new(TLS).join(name)
-}
 
 /// Creates the master's user. Returns whether it existed already.
 pub fn add_user(steps: &Steps) -> Result<bool> {
@@ -175,32 +167,6 @@ async fn wait_until_serving(
     wait_until(timeout, serves).await.map_err(|error| units::with_log(units::MASTER, &error))
 }
 
-/// The report of the master at this address.
-pub async fn report(address: &str) -> Result<MasterReport> {
-    let client = Client::new(access(vec![address.to_owned()])?)?;
-    let answer = tokio::time::timeout(REPORT_LIMIT, client.get(report::PATH)).await;
-    Ok(api_json::from_value(answer.context("it does not answer")??)?)
-}
-
-/// The members and their reports, as the master at this address knows them. It needs no quorum.
-pub async fn members(address: &str) -> Result<Vec<MemberReport>> {
-    let client = Client::new(access(vec![address.to_owned()])?)?;
-    let answer = tokio::time::timeout(REPORT_LIMIT, client.get(cluster::PATH)).await;
-    let report: ClusterReport = api_json::from_value(answer.context("it does not answer")??)?;
-    Ok(report.members)
-}
-
-/// The API addresses of the masters that this machine's files name, and its own.
-pub fn known_addresses(installation: &Installation) -> BTreeSet<String> {
-    let listed =
-        trireme_master::listed_members(&installation.member_list_dir(), &installation.name);
-    let mut addresses = BTreeSet::from([installation.api().to_string()]);
-    addresses.extend(installation.join.iter().cloned());
-    addresses.extend(listed.into_iter().map(|member| member.api_address));
-    addresses.extend(trireme_agent::known_masters::read(&installation.node_tls_dir()));
-    addresses
-}
-
 /// Stores what other machines take from the cluster. It writes only what differs.
 pub async fn publish(steps: &Steps, args: &Args, installation: &Installation) -> Result<()> {
     let client = Client::new(access(vec![installation.api().to_string()])?)?;
@@ -253,11 +219,6 @@ async fn reissue_administrator_if_revoked(
         authority()?.issue(&administrator())?.write(&tls("admin"))?;
     }
     Ok(())
-}
-
-/// Whether the masters treat this client's certificate as absent.
-pub async fn is_refused(access: api_kube::Options) -> Result<bool> {
-    Ok(Client::new(access)?.get("/api").await.is_err_and(|error| matches!(error.code(), 401 | 403)))
 }
 
 /// Takes a backup, before another build opens the data. Returns its file.
@@ -363,10 +324,6 @@ pub async fn publish_names(client: &Client, names: &[String]) -> Result<()> {
     Ok(())
 }
 
-pub fn authority() -> Result<CertificateAuthority> {
-    CertificateAuthority::open_or_generate(&tls("ca.crt"), &tls("ca.key"))
-}
-
 fn administrator() -> Subject {
     Subject::client("admin", "system:masters")
 }
@@ -416,35 +373,6 @@ pub fn link(steps: &Steps, target: &Path, link: &str) -> Result<()> {
         std::os::unix::fs::symlink(target, link).with_context(|| format!("creating {link}"))?;
     }
     Ok(())
-}
-
-/// The administrator's access to these masters.
-pub fn access(masters: Vec<String>) -> Result<api_kube::Options> {
-    let admin = CertifiedKey::read(&tls("admin"))?;
-    Ok(api_kube::Options::new(masters, read_file(&tls("ca.crt"))?, admin.cert_pem, admin.key_pem))
-}
-
-/// As [`access`], but the server must have the reserved name. This is for a connection that carries
-/// secrets, or whose answers this machine acts on as root.
-pub fn verified_access(masters: Vec<String>) -> Result<api_kube::Options> {
-    let mut access = access(masters)?;
-    access.routing.server_name = Some(RESERVED_NAME.to_owned());
-    Ok(access)
-}
-
-/// A client for commands about the members.
-pub fn cluster_client(access: api_kube::Options) -> Result<api_client::Client> {
-    let tls = api_client::Tls {
-        ca_pem: access.ca_pem,
-        cert_pem: access.cert_pem,
-        key_pem: access.key_pem,
-    };
-    let options =
-        api_client::Options { masters: access.endpoints, tls: Some(tls), deadline: CALL_LIMIT };
-    let mut config = api_client::Config::from(options);
-    config.server_name = access.routing.server_name;
-    config.uses_environment_proxy = false;
-    Ok(config.connect()?)
 }
 
 /// The checked content of `--registries`.

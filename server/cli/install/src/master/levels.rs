@@ -10,9 +10,10 @@ use raft_state::OLDEST_LEVEL;
 use trireme_operations::monitoring::cluster::MemberReport;
 use trireme_operations::monitoring::report::{MasterReport, PREVIOUS_RELEASE};
 
+use super::client;
 use crate::layout::{Installation, SERVER_SETTINGS};
+use crate::settings_file;
 use crate::steps::output;
-use crate::{master, settings_file};
 
 /// How long a binary may take to print its version, on a slow disk.
 const VERSION_LIMIT_S: &str = "60";
@@ -20,8 +21,8 @@ const VERSION_LIMIT_S: &str = "60";
 /// Fails if masters of this installation's cluster run below [`OLDEST_LEVEL`]. A cluster whose
 /// masters are all stopped passes: this build opens the data of every release.
 pub async fn check_running_cluster(installation: &Installation) -> Result<()> {
-    let addresses = master::known_addresses(installation);
-    let answers = join_all(addresses.iter().map(|address| master::members(address))).await;
+    let addresses = client::known_addresses(installation);
+    let answers = join_all(addresses.iter().map(|address| client::members(address))).await;
     check_members(&answers.into_iter().flatten().flatten().collect::<Vec<_>>())
 }
 

@@ -7,9 +7,10 @@ use anyhow::Result;
 use trireme_operations::monitoring::cluster::MemberReport;
 use trireme_process::say;
 
+use super::{client, levels};
 use crate::args::Args;
 use crate::layout::Installation;
-use crate::{master, units};
+use crate::units;
 
 /// The pause between two reports, each of which asks all members.
 const POLL: Duration = Duration::from_secs(1);
@@ -40,8 +41,8 @@ impl MissingQuorum {
     /// are too old for it still run.
     pub async fn detect(installation: &Installation) -> Result<Self> {
         loop {
-            if let Ok(members) = master::members(&installation.api().to_string()).await {
-                master::levels::check_members(&members)?;
+            if let Ok(members) = client::members(&installation.api().to_string()).await {
+                levels::check_members(&members)?;
                 if let Some(missing) = Self::of(&members, &installation.name) {
                     return Ok(missing);
                 }
