@@ -167,7 +167,7 @@ impl Masters {
     pub(super) async fn issue_credentials(&self, user: &str, group: &str) -> Result<Credentials> {
         let directory = self.cluster.dir();
         let mut command = Command::new(&self.binary);
-        command.args(["certs", "client", "--user", user, "--group", group]);
+        command.args(["certs", "client", "--yes", "--user", user, "--group", group]);
         command
             .arg("--authority")
             .arg(directory.join("pki"))
