@@ -498,10 +498,14 @@ fn rollout_times_out_and_retries_when_a_scale_down_is_refused() {
 fn replica_set_lacks_the_scheduling_annotations_of_its_deployment() {
     let cluster = Cluster::new();
     let mut deployment = workload(json!({}));
-    deployment["metadata"] =
-        json!({"annotations": {"scheduling.k8s.io/workload-name": "w", "team": "shop"}});
+    deployment["metadata"] = json!({"annotations": {
+        "scheduling.k8s.io/workload-name": "w",
+        "scheduling.k8s.io/group-template-name": "t",
+        "team": "shop",
+    }});
     cluster.create(WEB, deployment);
     let annotations = &cluster.list("replicasets")[0]["metadata"]["annotations"];
     assert_eq!(annotations["team"], "shop");
     assert!(annotations["scheduling.k8s.io/workload-name"].is_null());
+    assert!(annotations["scheduling.k8s.io/group-template-name"].is_null());
 }
