@@ -111,6 +111,7 @@ bugs! {
     NoChangeAsSeen, JEPSEN, "a patch that changes nothing is answered from the member's current state, however stale";
     RenewalForgotten, JEPSEN, "a lease that is renewed ends when it would have ended anyway";
     RequestIdForgotten, JEPSEN, "a write that a client retries with its request id is applied again";
+    SecondAttemptHasNewId, JEPSEN, "the Rust library asks a second master with a new request id";
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
     MarkedObjectsPanic, JEPSEN, "a handler, a controller, a scheduler plugin, a view and a pod's worker panic on marked objects";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";
