@@ -501,7 +501,8 @@ type WatchObjectsRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Target *ObjectRef             `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
 	// Changes after this one; OUT_OF_RANGE when it is compacted. Empty: after now, which gives nothing to resume from
-	// before the first event. "0": every object as ADDED first, in the order of their versions; the first BOOKMARK ends these.
+	// before the first event. "0": every object of the latest state as ADDED first, in the order of their versions; the
+	// first BOOKMARK ends these.
 	ResourceVersion string `protobuf:"bytes,2,opt,name=resource_version,json=resourceVersion,proto3" json:"resource_version,omitempty"`
 	LabelSelector   string `protobuf:"bytes,3,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
 	FieldSelector   string `protobuf:"bytes,4,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
