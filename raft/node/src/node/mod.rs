@@ -7,7 +7,7 @@ mod write;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
@@ -142,10 +142,15 @@ impl Node {
     /// Whether this member has just heard a quorum, or a leader that has one. Its status shows a
     /// loss only after seconds.
     pub fn hears_quorum(&self) -> bool {
+        let limit = self.context.peers.timeouts.election() * 2;
+        self.quorum_silence().is_some_and(|age| age < limit)
+    }
+
+    /// How long ago this member last heard a quorum, or a leader that had one.
+    pub fn quorum_silence(&self) -> Option<Duration> {
         let as_follower =
             self.context.leader_contact.last_with_quorum.lock().map(|at| at.elapsed());
-        let limit = self.context.peers.timeouts.election() * 2;
-        [self.raft_status().quorum_acked, as_follower].into_iter().flatten().any(|age| age < limit)
+        [self.raft_status().quorum_acked, as_follower].into_iter().flatten().min()
     }
 
     /// The end of this member's log.
