@@ -12,7 +12,7 @@ use raft_state::Keyring;
 use raft_state::store::{Member, MemberKind};
 use tokio::sync::watch;
 
-use crate::transport::external::ExternalTransport;
+use crate::peer::transport::external::ExternalTransport;
 
 /// Masters try a lost member every 100 ms. This covers a repeated SYN, and the handshakes at a
 /// round trip of 300 ms.
@@ -171,7 +171,7 @@ pub struct PeerTls {
     pub external: Option<Arc<dyn ExternalTransport>>,
 }
 
-/// The settings of heartbeats and elections. `timeouts.rs` derives the timeouts in force from them.
+/// The settings of heartbeats and elections. `election/timeouts.rs` derives the timeouts in force from them.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
     /// Interval between heartbeats.

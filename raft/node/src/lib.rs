@@ -2,18 +2,21 @@
 //!
 //! [`Node`] implements [`raft_state::store::Store`] for the layers above. The Raft core, the peer
 //! port and their timers run on a runtime of their own, so that no load on the API delays a
-//! heartbeat. One thread writes the log, and another applies it (`threads`).
+//! heartbeat. One thread writes the log, and another applies it.
 //!
 //! Where things are:
-//! - `start` opens the data directory and starts every task; `node` is what the layers above see;
-//! - `log`, `state`: what is on the disk, and the state machine;
-//! - `peer`, `service`: the two sides of the peer protocol; `transport`: its connections;
-//! - `certificates`: which are revoked, and the end of their connections;
-//! - `propose`, `read`, `leases`: what clients ask for;
-//! - `fencing`: whether this member may found, join, vote and acknowledge;
-//! - `election`, `members`: who leads, and who belongs; `timeouts`: how long they wait;
-//! - `maintenance`, `repair`: upkeep, and what happens after damage;
-//! - `environment`: what the simulator replaces.
+//! - `start` opens the data directory and starts every task;
+//! - `node` is what the layers above see;
+//! - `raft`: the Raft core, and the types that openraft is instantiated with;
+//! - `storage`: the log, the state and its state machine;
+//! - `peer`: both sides of the peer protocol, its connections and their certificates;
+//! - `requests`: writes, reads and leases;
+//! - `membership_check`: whether this member may found, join, vote and acknowledge;
+//! - `election`: who leads, and how long members wait for each other;
+//! - `members`: who belongs, and at which feature level;
+//! - `maintenance`: upkeep;
+//! - `repair`: what happens after damage;
+//! - `environment`: threads, disks and the network, which the simulator replaces.
 //!
 //! Invariants:
 //! - an outcome is returned only when its entry is committed by a quorum and applied on this
@@ -38,63 +41,41 @@
 //! - errors of the storage or the Raft core end the process; damaged data are never served: the
 //!   member is fenced, and rebuilt from its peers under a new id.
 
-mod burst;
-mod certificates;
 mod config;
-mod context;
-mod damage;
-mod data_directory;
 mod election;
 pub mod environment;
-mod exit;
-mod feature_level;
-mod fence;
-mod fencing;
-mod leader;
-mod leases;
-mod log;
 mod maintenance;
 mod members;
-mod metrics;
+mod membership_check;
 mod node;
 mod peer;
-mod propose;
 mod raft;
-mod raft_status;
-mod read;
 mod repair;
-mod runtime;
-mod service;
-mod shutdown;
+mod requests;
 mod start;
-mod state;
-mod status;
-mod threads;
-mod timeouts;
-mod transport;
-mod types;
+mod storage;
 
-pub use certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
-pub use certificates::guard::{Guarded, Validity};
-pub use certificates::revocations::Revocations;
 pub use config::{
     Autopilot, Compaction, Limits, MemberList, NodeConfig, PeerTls, Scrub, Timing, TimingError,
 };
 pub use environment::Hooks;
-pub use exit::Exit;
-pub use feature_level::{FEATURE_LEVEL, Feature, FeatureLevels, OLDEST_LEVEL};
+pub use environment::exit::Exit;
 pub use maintenance::disk_space::disk_headroom_bytes;
 pub use members::admin::{AdminError, ClusterStatus, MemberStatus};
+pub use members::feature_level::{FEATURE_LEVEL, Feature, FeatureLevels, OLDEST_LEVEL};
 pub use members::recover::{REVISION_BUMP, Survivor, inspect, recover};
 pub use members::removal::RejoinRefusal;
 pub use members::restore::{RestoreError, RestoredState, restore, restore_with_history};
-pub use metrics::{Histogram, Metrics};
+pub use node::metrics::{Histogram, Metrics};
 pub use node::{Node, StateHash};
+pub use peer::certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};
+pub use peer::certificates::guard::{Guarded, Validity};
+pub use peer::certificates::revocations::Revocations;
 pub use peer::headers::PROTOCOL_VERSION;
-pub use raft_status::{RaftStatus, Role};
+pub use peer::transport::external::{AdmitPeer, ExternalTransport, PeerIo};
+pub use peer::transport::socket::set_options as set_peer_socket_options;
+pub use raft::status::{RaftStatus, Role};
 pub use start::StartError;
-pub use transport::external::{AdmitPeer, ExternalTransport, PeerIo};
-pub use transport::socket::set_options as set_peer_socket_options;
 
 pub use raft_log::{Identity, set_memory_limit};
 pub use raft_membership::{Ballot, Position, majority};

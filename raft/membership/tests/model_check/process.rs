@@ -1,5 +1,5 @@
 //! A process: the steps of its start and its questions. This does for the model what
-//! `raft/node/src/fencing` does for the product.
+//! `raft/node/src/membership_check` does for the product.
 
 use raft_membership::{
     Birth, Decision, Disk, Log, Loss, MemberId, MemberStage, MembershipCheck, PeerReport, Position,

@@ -11,9 +11,9 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::context::Context;
 use crate::election::voter::{Event, Voter};
-use crate::types::NodeId;
+use crate::node::context::Context;
+use crate::raft::types::NodeId;
 
 /// How long, and how often, the leader is probed. Its listening socket may close a moment after its
 /// connections.

@@ -6,12 +6,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::context::Context;
 use crate::election::observation::{Observation, OtherVoter};
 use crate::election::successor::{self, Goal};
+use crate::node::context::Context;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
-use crate::types::{NodeId, RaftMetrics};
+use crate::raft::types::{NodeId, RaftMetrics};
 
 /// Asks a voter beyond a bad link to stand for election with the log that it has: the best of those
 /// that are not `same_side`. That voter must answer in time, and have all committed entries.

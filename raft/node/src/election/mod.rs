@@ -17,13 +17,14 @@ use std::sync::Arc;
 
 use tokio::sync::mpsc;
 
-use crate::context::Context;
 use crate::election::voter::{Event, Voter};
-use crate::types::NodeId;
+use crate::node::context::Context;
+use crate::raft::types::NodeId;
 
 mod fast_failover;
 pub(crate) mod handover;
 mod handover_policy;
+pub(crate) mod leader;
 mod observation;
 mod quorum_check;
 pub(crate) mod quorum_loss;
@@ -31,6 +32,7 @@ mod reach;
 mod stall_timer;
 mod successor;
 mod symptoms;
+pub(crate) mod timeouts;
 mod timer;
 pub(crate) mod voter;
 mod watchdog;

@@ -9,10 +9,10 @@ use raft_proto::peer as pb;
 use raft_state::store::MemberKind;
 use tokio::time::Instant;
 
-use crate::context::Context;
 use crate::election::reach::Reach;
+use crate::node::context::Context;
 use crate::peer::disk_reports::DiskReports;
-use crate::types::{LogId, NodeId, RaftMetrics, TypeConfig};
+use crate::raft::types::{LogId, NodeId, RaftMetrics, TypeConfig};
 
 /// When a heartbeat that has been acknowledged was sent.
 pub(super) type AckedAt = InstantOf<TypeConfig>;
@@ -53,7 +53,7 @@ pub(super) struct OtherVoter {
     pub(super) report: pb::FollowerReport,
 }
 
-/// The timeouts and settings in force. [`crate::timeouts::Timeouts`] explains the first five.
+/// The timeouts and settings in force. [`crate::election::timeouts::Timeouts`] explains the first five.
 pub(super) struct Limits {
     pub(super) election: Duration,
     pub(super) lease: Duration,

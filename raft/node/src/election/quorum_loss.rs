@@ -10,10 +10,10 @@ use raft_state::store::StoreStatus;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::leader::LeaderContact;
+use crate::election::leader::LeaderContact;
 use crate::peer::address_book::UnreachedMember;
 use crate::peer::connections::Peers;
-use crate::types::NodeId;
+use crate::raft::types::NodeId;
 
 /// Where an election is possible it is over within this time, and members that are started together
 /// have found each other.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use raft_membership::majority;
 
-use crate::types::NodeId;
+use crate::raft::types::NodeId;
 
 /// The leader and the voters that answer it, each with the members that it cannot connect to.
 pub(super) struct Reach<'a> {

@@ -1,7 +1,7 @@
 //! Who should lead next: the one choice of a successor, whatever the leader's reason to give way.
 
 use crate::election::observation::{Observation, OtherVoter};
-use crate::types::NodeId;
+use crate::raft::types::NodeId;
 
 /// What matters most in a successor.
 #[derive(Clone, Copy, Debug)]

@@ -10,7 +10,7 @@ use crate::election::observation::{Observation, OtherVoter};
 use crate::election::reach::Reach;
 use crate::election::stall_timer::StallTimer;
 use crate::election::successor::{self, Goal};
-use crate::types::{LogId, NodeId};
+use crate::raft::types::{LogId, NodeId};
 
 /// A preferred member leads after it has kept up for this long, so that one that keeps crashing
 /// does not.

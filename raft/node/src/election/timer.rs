@@ -12,11 +12,11 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use crate::context::Context;
+use crate::election::leader::LeaderContact;
+use crate::election::timeouts::Timeouts;
 use crate::election::voter::{Event, Voter};
-use crate::leader::LeaderContact;
-use crate::timeouts::Timeouts;
-use crate::types::{LeaderId, NodeId, is_only_voter};
+use crate::node::context::Context;
+use crate::raft::types::{LeaderId, NodeId, is_only_voter};
 
 /// Members stand this far apart, the highest id first, because it would win a tie. It is about a
 /// round of votes on a LAN.

@@ -10,9 +10,9 @@ use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use tokio::sync::{Mutex, mpsc};
 use tonic::Status;
 
-use crate::context::Context;
+use crate::node::context::Context;
+use crate::raft::types::{LeaderId, NodeId, TypeConfig, Vote};
 use crate::raft::{raft_stopped, read_state};
-use crate::types::{LeaderId, NodeId, TypeConfig, Vote};
 
 /// No member has this id: a transfer of leadership to it only ends openraft's lease.
 const NOBODY: NodeId = 0;

@@ -12,12 +12,12 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::context::Context;
 use crate::election::handover;
 use crate::election::handover_policy::{Action, Decision, HandoverPolicy, Reason, StayReason};
 use crate::election::observation::Observation;
-use crate::metrics::increment;
-use crate::types::{NodeId, RaftMetrics};
+use crate::node::context::Context;
+use crate::node::metrics::increment;
+use crate::raft::types::{NodeId, RaftMetrics};
 
 /// Checks in one heartbeat interval while the leader has entries to commit or to apply.
 const BUSY_CHECKS: u32 = 4;

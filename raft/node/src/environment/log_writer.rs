@@ -14,7 +14,7 @@ pub type Records = Box<dyn FnOnce() -> Vec<(u64, Bytes)> + Send>;
 /// A log and a vote on a disk. Writes are done in the order of the calls, and no write blocks its
 /// caller. Indexes begin at 1.
 ///
-/// `log/writer_thread.rs` implements it over `raft/log`, and the simulator over a disk of its own.
+/// `storage/log/writer_thread.rs` implements it over `raft/log`, and the simulator over a disk of its own.
 pub trait LogWriter: Send + Sync {
     /// Sets a callback that gets the duration of every sync.
     fn on_sync(&self, callback: raft_log::OnSync);

@@ -11,12 +11,14 @@ use raft_state::{Keyring, SequencedCommand, Snapshot, State};
 use tonic::Status;
 use tonic::body::Body;
 
-use crate::exit::Exit;
+use crate::environment::exit::Exit;
 
+pub(crate) mod exit;
 pub(crate) mod faults;
 pub(crate) mod log_writer;
 pub(crate) mod simulation;
 pub(crate) mod state_storage;
+pub(crate) mod threads;
 mod voters;
 
 pub use faults::Faults;

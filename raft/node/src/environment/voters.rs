@@ -7,9 +7,9 @@ use std::io;
 use bytes::Bytes;
 use raft_log::LastApplied;
 
-use crate::log::entry::decode_entry;
-use crate::state::applied::decode_applied;
-use crate::types::Payload;
+use crate::raft::types::Payload;
+use crate::storage::log::entry::decode_entry;
+use crate::storage::state::applied::decode_applied;
 
 /// One set of member ids, or two during a change.
 pub type Voters = Vec<BTreeSet<u64>>;

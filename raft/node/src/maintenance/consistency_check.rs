@@ -22,18 +22,18 @@ use raft_state::{ClusterSetting, Command};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::feature_level::FeatureLevels;
-use crate::fence::Fence;
 use crate::maintenance::disk_space::{DiskSpace, FreeSpace};
 use crate::maintenance::write_refusal::CurrentRefusal;
-use crate::metrics::Metrics;
+use crate::members::feature_level::FeatureLevels;
+use crate::node::metrics::Metrics;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::discovery::send_hello;
 use crate::peer::disk_reports::DiskReports;
 use crate::peer::stored_logs::stored_entries;
 use crate::raft::Raft;
-use crate::state::applied::AppliedState;
-use crate::state::hash_history::HashHistory;
+use crate::repair::fence::Fence;
+use crate::storage::state::applied::AppliedState;
+use crate::storage::state::hash_history::HashHistory;
 
 /// Interval between checks: divergence must be found within a second.
 const CHECK_EVERY: Duration = Duration::from_millis(250);

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
-use crate::context::Context;
 use crate::environment::faults::Faults;
 use crate::environment::simulation::run_blocking;
 use crate::maintenance::write_refusal::CurrentRefusal;
+use crate::node::context::Context;
 
 /// Interval between checks. Meanwhile a fast disk writes a quarter of the reserve at most.
 const CHECK_EVERY: Duration = Duration::from_millis(100);

@@ -12,10 +12,10 @@ use raft_state::{Command, MetadataRecord, Outcome, Revision, RevisionTimes};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::certificates::certificate::now_us;
 use crate::config::Compaction;
+use crate::election::timeouts::CALL_TIMEOUT;
 use crate::environment::simulation::is_simulated;
-use crate::timeouts::CALL_TIMEOUT;
+use crate::peer::certificates::certificate::now_us;
 
 /// The record has about this many samples at most, which keeps it small under a retention of
 /// months.

@@ -5,16 +5,16 @@ use std::sync::{Arc, Weak};
 
 use raft_state::store::Store;
 
-use crate::context::Context;
 use crate::environment::faults::Faults;
-use crate::fence::Fence;
-use crate::log::retention::LogRetention;
-use crate::log::size::LogSize;
-use crate::log::storage::CacheTrimmer;
 use crate::maintenance::consistency_check::{ConsistencyChecker, HashResponder};
 use crate::maintenance::disk_space::DiskSpace;
 use crate::maintenance::scrub::Scrubber;
-use crate::state::hash_history::HashHistory;
+use crate::node::context::Context;
+use crate::repair::fence::Fence;
+use crate::storage::log::retention::LogRetention;
+use crate::storage::log::size::LogSize;
+use crate::storage::log::storage::CacheTrimmer;
+use crate::storage::state::hash_history::HashHistory;
 
 pub(crate) mod consistency_check;
 pub(crate) mod disk_space;

@@ -15,11 +15,11 @@ use raft_log::{CheckpointReader, Error, StateStore};
 use raft_state::HashScrub;
 
 use crate::config::Scrub;
-use crate::damage::DamageReporter;
-use crate::log::disk::LogDisk;
-use crate::metrics::{Metrics, increment};
-use crate::state::checkpoint::Checkpoints;
-use crate::state::reader::StateReader;
+use crate::node::metrics::{Metrics, increment};
+use crate::repair::damage::DamageReporter;
+use crate::storage::log::disk::LogDisk;
+use crate::storage::state::checkpoint::Checkpoints;
+use crate::storage::state::reader::StateReader;
 
 /// How much is read at a time. A member that stops waits for one piece.
 const PIECE_BYTES: u64 = 256 << 10;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
 
-use crate::context::Context;
-use crate::log::retention::LogRetention;
-use crate::log::size::LogSize;
-use crate::metrics::increment;
-use crate::types::LogId;
+use crate::node::context::Context;
+use crate::node::metrics::increment;
+use crate::raft::types::LogId;
+use crate::storage::log::retention::LogRetention;
+use crate::storage::log::size::LogSize;
 
 /// Interval between checks of the log.
 const CHECK_EVERY: Duration = Duration::from_millis(500);

@@ -9,8 +9,8 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::state::applied::AppliedState;
-use crate::state::reader::StateReader;
+use crate::storage::state::applied::AppliedState;
+use crate::storage::state::reader::StateReader;
 
 /// How long a watcher may lag behind the store's revision. Each report costs a message for each
 /// watch of `trireme.v1`. kubeadm gives etcd the same interval.

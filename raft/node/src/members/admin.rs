@@ -12,11 +12,11 @@ use raft_state::{Command, Outcome};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::leader::LeaderView;
+use crate::election::leader::LeaderView;
 use crate::members::admin_handler::AdminHandler;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
-use crate::types::Address;
+use crate::raft::types::Address;
 
 /// How long until a request is tried again that found no leader, or that the leader could not carry
 /// out yet.

@@ -21,8 +21,8 @@ use crate::peer::connections::Peers;
 use crate::peer::convert;
 use crate::peer::hello::hello;
 use crate::raft::Raft;
-use crate::state::removed_ids::RemovedIds;
-use crate::types::Address;
+use crate::raft::types::Address;
+use crate::storage::state::removed_ids::RemovedIds;
 
 /// Handles requests while this member leads.
 pub(crate) struct AdminHandler {

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use raft_state::store::MemberKind;
 
-use crate::context::Context;
 use crate::members::autopilot_plan::next_change;
 use crate::members::membership_changes::{MembershipChanges, NotNow};
 use crate::members::observer::ClusterObserver;
+use crate::node::context::Context;
 
 /// Interval between checks. A change of a member's kind causes one at once.
 const CHECK_EVERY: Duration = Duration::from_millis(50);

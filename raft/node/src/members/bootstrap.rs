@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::error::{InitializeError, RaftError};
 
 use crate::raft::Raft;
-use crate::types::Address;
+use crate::raft::types::Address;
 
 /// Time for one member to form the cluster before the next tries: four slow syncs, and the round
 /// trips of a vote.

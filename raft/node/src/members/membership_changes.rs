@@ -8,11 +8,11 @@ use openraft::raft::Precondition;
 use openraft::{ChangeMembers, ReadPolicy};
 use tokio::sync::{Mutex, Notify};
 
-use crate::context::Context;
 use crate::election::handover::successor_among;
 use crate::members::autopilot_plan::PlannedChange;
+use crate::node::context::Context;
 use crate::raft::Raft;
-use crate::types::{Address, LogId};
+use crate::raft::types::{Address, LogId};
 
 /// How long to wait for a change. One that takes longer goes on.
 const TIMEOUT: Duration = Duration::from_secs(5);

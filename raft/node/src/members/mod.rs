@@ -10,20 +10,21 @@ use std::sync::{Arc, Weak};
 
 use raft_state::store::Store;
 
-use crate::context::Context;
 use crate::members::admin::AdminClient;
 use crate::members::admin_handler::AdminHandler;
 use crate::members::membership_changes::MembershipChanges;
 use crate::members::observer::ClusterObserver;
 use crate::members::step_down_permit::StepDownPermit;
-use crate::state::removed_ids::RemovedIds;
-use crate::types::Address;
+use crate::node::context::Context;
+use crate::raft::types::Address;
+use crate::storage::state::removed_ids::RemovedIds;
 
 pub(crate) mod admin;
 pub(crate) mod admin_handler;
 pub(crate) mod autopilot;
 pub(crate) mod autopilot_plan;
 pub(crate) mod bootstrap;
+pub(crate) mod feature_level;
 pub(crate) mod kind_change;
 pub(crate) mod membership_changes;
 pub(crate) mod observer;

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use crate::members::autopilot_plan::{ClusterView, MemberView};
 use crate::raft::Raft;
-use crate::types::{LogId, RaftMetrics};
+use crate::raft::types::{LogId, RaftMetrics};
 
 /// The leader's view of the cluster, with what it was derived from.
 pub(crate) struct Observation {

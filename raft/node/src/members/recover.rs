@@ -17,12 +17,14 @@ use raft_state::{Command, Keyring, Revision};
 use tokio::sync::oneshot;
 
 use crate::environment::simulation::RandomSource;
-use crate::fence;
-use crate::log::disk::LogDisk;
-use crate::log::payload;
-use crate::state::applied::decode_applied;
-use crate::state::proposal::{self, ProposalIds};
-use crate::types::{Address, Commands, Entry, LeaderId, LogId, Membership, Payload, Vote, log_id};
+use crate::raft::types::{
+    Address, Commands, Entry, LeaderId, LogId, Membership, Payload, Vote, log_id,
+};
+use crate::repair::fence;
+use crate::storage::log::disk::LogDisk;
+use crate::storage::log::payload;
+use crate::storage::state::applied::decode_applied;
+use crate::storage::state::proposal::{self, ProposalIds};
 
 /// How far the revision is bumped: above every revision that the old cluster can have returned to
 /// clients.

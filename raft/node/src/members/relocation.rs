@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 use crate::members::admin::{AdminClient, AdminError};
 use crate::peer::convert;
-use crate::types::Address;
+use crate::raft::types::Address;
 
 /// How long one attempt may take, and how long until the next: the leader may be of an earlier
 /// build, which does not know the request.

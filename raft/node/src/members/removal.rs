@@ -5,8 +5,8 @@ use raft_state::store::{MemberKind, ReadLevel};
 use raft_state::{ClusterMetadata, MetadataRecord, Revocation, RevocationKind};
 use tokio::time::Instant;
 
-use crate::certificates::certificate::{Certificate, now_us};
 use crate::members::admin::{AdminClient, AdminError};
+use crate::peer::certificates::certificate::{Certificate, now_us};
 
 /// Why a member's certificate is not enough to join again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -15,8 +15,8 @@ use raft_state::{
     RevisionKey, Revocation, Scalars, StateDelta, VersionRecord,
 };
 
-use crate::state::applied::encode_applied;
-use crate::types::{Address, Membership, StoredMembership, log_id};
+use crate::raft::types::{Address, Membership, StoredMembership, log_id};
+use crate::storage::state::applied::encode_applied;
 
 /// Versions are written in batches of this size, a fraction of a memtable.
 const BATCH_BYTES: usize = 1 << 20;

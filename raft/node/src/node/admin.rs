@@ -4,11 +4,11 @@ use std::time::Instant;
 
 use raft_state::store::{Member, MemberKind};
 
-use crate::certificates::certificate::Certificate;
 use crate::config::Autopilot;
 use crate::members::admin::{AdminError, ClusterStatus};
 use crate::members::removal::RejoinRefusal;
 use crate::node::Node;
+use crate::peer::certificates::certificate::Certificate;
 
 impl Node {
     /// The members and their progress, as the leader sees them.

@@ -1,7 +1,11 @@
 //! One member of the cluster, as the layers above use it.
 
 mod admin;
+pub(crate) mod context;
+pub(crate) mod metrics;
 mod read;
+pub(crate) mod readiness;
+pub(crate) mod resources;
 mod shutdown;
 mod write;
 
@@ -22,23 +26,23 @@ use raft_state::store::{
 use raft_state::{Command, Outcome, Revision, Snapshot};
 use tokio::sync::watch;
 
-use crate::certificates::revocations::Revocations;
-use crate::context::Context;
-use crate::feature_level::FeatureLevels;
-use crate::leases::request::LeaseQueue;
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::members::admin::AdminClient;
-use crate::metrics::Metrics;
-use crate::propose::byte_window::ByteWindow;
-use crate::propose::key_check::KeyCheck;
-use crate::propose::manager_window::ManagerWindow;
-use crate::propose::router::ProposalQueue;
-use crate::raft_status::RaftStatus;
-use crate::read::read_index::ReadIndexQueue;
-use crate::shutdown::MemberThreads;
-use crate::state::applied::AppliedState;
-use crate::state::pending_proposals::PendingProposals;
-use crate::types::position;
+use crate::members::feature_level::FeatureLevels;
+use crate::node::context::Context;
+use crate::node::metrics::Metrics;
+use crate::node::resources::MemberThreads;
+use crate::peer::certificates::revocations::Revocations;
+use crate::raft::status::RaftStatus;
+use crate::raft::types::position;
+use crate::requests::leases::request::LeaseQueue;
+use crate::requests::propose::byte_window::ByteWindow;
+use crate::requests::propose::key_check::KeyCheck;
+use crate::requests::propose::manager_window::ManagerWindow;
+use crate::requests::propose::router::ProposalQueue;
+use crate::requests::read::read_index::ReadIndexQueue;
+use crate::storage::state::applied::AppliedState;
+use crate::storage::state::pending_proposals::PendingProposals;
 
 /// What clients are told while this member stops.
 const STOPPING: &str = "the member is stopping";

@@ -1,5 +1,5 @@
 //! A client's read on this member: it waits until the state is as current as the client asks.
-//! `read/mod.rs` says why a follower may serve it.
+//! `requests/read/mod.rs` says why a follower may serve it.
 
 use std::future::Future;
 use std::time::Instant;
@@ -9,7 +9,7 @@ use raft_state::Snapshot;
 use raft_state::store::{LeaseTime, ReadError, ReadLevel};
 
 use crate::node::{Node, STOPPING};
-use crate::state::applied::AppliedState;
+use crate::storage::state::applied::AppliedState;
 
 impl Node {
     pub(super) async fn read_now(

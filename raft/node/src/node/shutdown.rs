@@ -7,8 +7,8 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, timeout_at};
 
-use crate::context::Context;
 use crate::election::handover::{is_last_voter_running, successor_at_shutdown};
+use crate::node::context::Context;
 use crate::node::{Node, STOPPING};
 
 /// How long a stopping member waits for the outcomes of proposals that it has taken, beyond what

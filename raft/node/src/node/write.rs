@@ -1,4 +1,4 @@
-//! A client's write on this member: from its limits to its outcome. `propose/mod.rs` has the steps
+//! A client's write on this member: from its limits to its outcome. `requests/propose/mod.rs` has the steps
 //! in between, and says where the write becomes durable.
 
 use std::time::Instant;
@@ -10,11 +10,11 @@ use raft_state::{Command, Outcome};
 use raft_trace::Span;
 use tokio::sync::SemaphorePermit;
 
-use crate::metrics::increment;
+use crate::node::metrics::increment;
 use crate::node::{Node, STOPPING};
-use crate::propose::byte_window::{copied_bytes, derived_bytes_of, window_bytes};
-use crate::state::pending_proposals::PendingProposals;
-use crate::state::proposal;
+use crate::requests::propose::byte_window::{copied_bytes, derived_bytes_of, window_bytes};
+use crate::storage::state::pending_proposals::PendingProposals;
+use crate::storage::state::proposal;
 
 /// One proposal may copy at most 1/16 of the memory. Apply holds it three times.
 const MEMORY_SHARE: usize = 16;

@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::config::PeerTls;
+use crate::election::timeouts::{CALL_TIMEOUT, Timeouts};
 use crate::environment::Environment;
 use crate::environment::faults::Faults;
 use crate::peer::address_book::AddressBook;
@@ -21,13 +22,12 @@ use crate::peer::followers::Followers;
 use crate::peer::headers::MessageHeaders;
 use crate::peer::pause::Pause;
 use crate::peer::stored_logs::StoredLogs;
-use crate::timeouts::{CALL_TIMEOUT, Timeouts};
-use crate::transport::channel::PeerChannel;
-use crate::transport::link::{Ends, Link};
-use crate::transport::resolver::Resolver;
-use crate::transport::tls;
-use crate::transport::tls_channel::TlsChannel;
-use crate::types::LeaderId;
+use crate::peer::transport::channel::PeerChannel;
+use crate::peer::transport::link::{Ends, Link};
+use crate::peer::transport::resolver::Resolver;
+use crate::peer::transport::tls;
+use crate::peer::transport::tls_channel::TlsChannel;
+use crate::raft::types::LeaderId;
 
 /// A message may be this large: one log entry and what surrounds it.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 64 << 20;

@@ -13,7 +13,7 @@ use raft_proto::peer as pb;
 use raft_state::store::{LeaseTime, MemberKind, RefusalReason, WriteRefusal};
 use tonic::Status;
 
-use crate::types::{
+use crate::raft::types::{
     Address, Commands, Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership,
     TypeConfig, Vote, log_id,
 };

@@ -8,11 +8,11 @@ use raft_membership::{Birth, is_same_founding};
 use raft_proto::peer as pb;
 use tonic::{Request, Status};
 
-use crate::certificates::revocations::Revocations;
-use crate::feature_level::{FEATURE_LEVEL, FeatureLevels};
+use crate::members::feature_level::{FEATURE_LEVEL, FeatureLevels};
+use crate::peer::certificates::revocations::Revocations;
 use crate::peer::identity::PeerIdentity;
-use crate::state::removed_ids::RemovedIds;
-use crate::types::StoredMembership;
+use crate::raft::types::StoredMembership;
+use crate::storage::state::removed_ids::RemovedIds;
 
 /// The version of the peer protocol. Peers with another version are refused.
 pub const PROTOCOL_VERSION: u32 = 1;

@@ -12,9 +12,9 @@ use raft_proto::peer as pb;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
+use crate::election::timeouts::micros;
 use crate::peer::connections::{Client, Peers};
 use crate::peer::request_stream::RequestStream;
-use crate::timeouts::micros;
 
 /// An open stream of heartbeats. After an error or a refusal it must be dropped.
 pub(crate) struct HeartbeatStream(RequestStream<pb::AppendRequest, pb::AppendResponse>);

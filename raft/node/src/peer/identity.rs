@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use tonic::{Request, Status};
 
-use crate::certificates::certificate::{Certificate, MASTERS_GROUP, REPLICAS_GROUP};
-use crate::certificates::guard::Validity;
-use crate::certificates::revocations::Revocations;
+use crate::peer::certificates::certificate::{Certificate, MASTERS_GROUP, REPLICAS_GROUP};
+use crate::peer::certificates::guard::Validity;
+use crate::peer::certificates::revocations::Revocations;
 
 /// The other end of a connection to the peer port, as an extension of its requests. Requests in the
 /// simulator and over an external transport have none.

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use crate::peer::connections::Peers;
 
 pub(crate) mod address_book;
+pub(crate) mod certificates;
 pub(crate) mod connections;
 pub(crate) mod convert;
 pub(crate) mod discovery;
@@ -22,8 +23,10 @@ pub(crate) mod network;
 pub(crate) mod pause;
 pub(crate) mod prewarm;
 pub(crate) mod request_stream;
+pub(crate) mod service;
 pub(crate) mod snapshot_transfer;
 pub(crate) mod stored_logs;
+pub(crate) mod transport;
 
 /// Starts to follow the membership's addresses, and to keep connections to the voters open.
 pub(crate) fn start(peers: &Arc<Peers>, status: &watch::Receiver<StoreStatus>) {

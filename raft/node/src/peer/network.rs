@@ -22,18 +22,18 @@ use raft_state::Keyring;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
-use crate::damage::DamageReporter;
+use crate::election::timeouts::CALL_TIMEOUT;
 use crate::environment::state_storage::StateStorage;
-use crate::log::entry::entry_size;
-use crate::log::retention::LogRetention;
 use crate::peer::connections::{Client, Lane, Peers};
 use crate::peer::convert;
 use crate::peer::followers::BULK_BYTES;
 use crate::peer::heartbeat_stream::HeartbeatStream;
 use crate::peer::snapshot_transfer::{self, TransferError};
-use crate::state::checkpoint::Checkpoint;
-use crate::timeouts::CALL_TIMEOUT;
-use crate::types::{Address, LeaderId, TypeConfig, Vote};
+use crate::raft::types::{Address, LeaderId, TypeConfig, Vote};
+use crate::repair::damage::DamageReporter;
+use crate::storage::log::entry::entry_size;
+use crate::storage::log::retention::LogRetention;
+use crate::storage::state::checkpoint::Checkpoint;
 
 /// Makes a [`PeerNetwork`] for each peer.
 #[derive(Clone)]

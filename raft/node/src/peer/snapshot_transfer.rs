@@ -19,12 +19,12 @@ use tonic::{Code, Status};
 
 use crate::environment::simulation::run_blocking;
 use crate::environment::state_storage::StateStorage;
-use crate::metrics::{Metrics, increment};
+use crate::node::metrics::{Metrics, increment};
 use crate::peer::connections::Client;
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
-use crate::state::checkpoint::Checkpoint;
-use crate::types::{TypeConfig, Vote};
+use crate::raft::types::{TypeConfig, Vote};
+use crate::storage::state::checkpoint::Checkpoint;
 
 const CHUNK_BYTES: usize = 1 << 20;
 
@@ -443,9 +443,9 @@ mod tests {
     use tests_solo::TestKeyring;
 
     use super::*;
-    use crate::transport::channel::PeerChannel;
-    use crate::transport::tls_channel::TlsChannel;
-    use crate::types::SnapshotMeta;
+    use crate::peer::transport::channel::PeerChannel;
+    use crate::peer::transport::tls_channel::TlsChannel;
+    use crate::raft::types::SnapshotMeta;
 
     #[test]
     fn only_names_of_files_in_the_directory_are_accepted() {

@@ -12,7 +12,7 @@ use raft_membership::Position;
 use raft_proto::peer as pb;
 
 use crate::peer::convert;
-use crate::types::{RaftMetrics, position};
+use crate::raft::types::{RaftMetrics, position};
 
 /// The entries stored by each member, and the members that were found to have lost some.
 #[derive(Debug, Default)]

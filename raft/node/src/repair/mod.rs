@@ -3,11 +3,13 @@
 
 use tokio::sync::mpsc;
 
-use crate::context::Context;
-use crate::fence::Fence;
 use crate::members::admin::AdminClient;
+use crate::node::context::Context;
+use crate::repair::fence::Fence;
 use crate::repair::step_down::StepDown;
 
+pub(crate) mod damage;
+pub(crate) mod fence;
 pub(crate) mod rebuild;
 pub(crate) mod step_down;
 

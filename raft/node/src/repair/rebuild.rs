@@ -11,9 +11,9 @@ use raft_log::{DataDirectory, Error, Identity};
 
 use crate::config::NodeConfig;
 use crate::environment::simulation::{RandomSource, is_simulated, run_blocking};
-use crate::fence;
-use crate::log::disk::LogDisk;
-use crate::types::LogId;
+use crate::raft::types::LogId;
+use crate::repair::fence;
+use crate::storage::log::disk::LogDisk;
 
 /// The files and directories with a member's data, in its data directory.
 const DATA: [&str; 5] = ["log", "state", "snapshots", "incoming", "identity"];

@@ -14,10 +14,10 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::config::Autopilot;
-use crate::context::Context;
 use crate::election::handover::successor_among;
-use crate::fence::Fence;
 use crate::members::admin::{AdminClient, ClusterStatus, MemberStatus};
+use crate::node::context::Context;
+use crate::repair::fence::Fence;
 
 /// Interval between checks whether this member can leave.
 const CHECK_EVERY: Duration = Duration::from_millis(200);

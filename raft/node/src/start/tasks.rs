@@ -9,22 +9,30 @@ use tokio::sync::{mpsc, watch};
 
 use super::{Core, PeerPort};
 use crate::config::NodeConfig;
-use crate::context::Context;
-use crate::data_directory::SharedParts;
+use crate::election;
+use crate::election::leader::LeaderView;
 use crate::election::voter::Voter;
-use crate::fencing::inquiry::Inquiry;
-use crate::leader::LeaderView;
-use crate::leases::request::LeaseQueue;
+use crate::maintenance;
+use crate::members;
+use crate::membership_check;
+use crate::membership_check::inquiry::Inquiry;
 use crate::node::Node;
-use crate::propose::byte_window::ByteWindow;
-use crate::propose::key_check::KeyCheck;
-use crate::propose::manager_window::ManagerWindow;
-use crate::read::read_index::ReadIndexQueue;
-use crate::service::append::AppendContext;
-use crate::service::handlers::PeerHandlers;
-use crate::status::StatusPublisher;
-use crate::types::{Address, NodeId};
-use crate::{election, fencing, leases, maintenance, members, peer, propose, read, repair};
+use crate::node::context::Context;
+use crate::node::readiness::StatusPublisher;
+use crate::peer;
+use crate::peer::service::append::AppendContext;
+use crate::peer::service::handlers::PeerHandlers;
+use crate::raft::types::{Address, NodeId};
+use crate::repair;
+use crate::requests::leases;
+use crate::requests::leases::request::LeaseQueue;
+use crate::requests::propose;
+use crate::requests::propose::byte_window::ByteWindow;
+use crate::requests::propose::key_check::KeyCheck;
+use crate::requests::propose::manager_window::ManagerWindow;
+use crate::requests::read;
+use crate::requests::read::read_index::ReadIndexQueue;
+use crate::storage::data_directory::SharedParts;
 
 /// Starts Raft and every task of this member. `founders` are given if it is to form the cluster.
 ///
@@ -134,7 +142,7 @@ pub(super) fn start(
     let manager_window = node.manager_window.clone();
     tokio::spawn(publisher.run());
     repair::start(&context, &node.admin, fence.clone(), core.damage_reports);
-    tokio::spawn(fencing::running::run(context.clone(), inquiry, fence, is_removed));
+    tokio::spawn(membership_check::running::run(context.clone(), inquiry, fence, is_removed));
     propose::start(&context, router, queued_proposals, manager_window);
     maintenance::start(&context, core.maintained, responder, store.clone());
     tokio::spawn(confirmer.run(pending_reads));

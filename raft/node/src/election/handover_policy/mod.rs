@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use crate::election::observation::Observation;
 use crate::election::quorum_check::{Quorum, QuorumCheck};
 use crate::election::symptoms::{Replication, SymptomTimers, Symptoms};
-use crate::types::{LogId, NodeId};
+use crate::raft::types::{LogId, NodeId};
 
 /// How often a member may give way within [`ATTEMPTS_WITHIN`]. Otherwise: all links are bad, each
 /// leader finds that its entries are stuck, and the cluster does nothing but elect.

@@ -1,0 +1,205 @@
+//! The data directory of a member: opens its log, its state and its identity.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use raft_log::{Identity, StateStore};
+use raft_membership::Position;
+
+use crate::config::NodeConfig;
+use crate::environment::simulation::{RandomSource, run_blocking};
+use crate::environment::{Hooks, OpenedStorage};
+use crate::members::recover::latest_membership;
+use crate::node::metrics::Metrics;
+use crate::peer::certificates::revocations::Revocations;
+use crate::peer::snapshot_transfer::SnapshotReceiver;
+use crate::raft::types::{Vote, position};
+use crate::repair::fence::{self, Fence};
+use crate::repair::rebuild::{self, OpenError};
+use crate::storage::log::disk::LogDisk;
+use crate::storage::log::pending_writes::PendingWrites;
+use crate::storage::log::storage::LogStorage;
+use crate::storage::state::hash_history::HashHistory;
+use crate::storage::state::machine::{self, ApplyListeners, OpenedState, StateMachine};
+use crate::storage::state::pending_proposals::PendingProposals;
+use crate::storage::state::removed_ids::RemovedIds;
+
+/// Parts of a member that exist before its data directory is opened.
+pub(crate) struct SharedParts {
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) pending_writes: Arc<PendingWrites>,
+    pub(crate) pending: Arc<PendingProposals>,
+    pub(crate) removed_ids: RemovedIds,
+    pub(crate) revocations: Revocations,
+    pub(crate) hash_history: Arc<HashHistory>,
+    pub(crate) hooks: Hooks,
+}
+
+/// An opened data directory.
+pub(crate) struct OpenedData {
+    /// `None` where the disk is simulated.
+    pub(crate) lock: Option<raft_log::DataDirectory>,
+    pub(crate) identity: Identity,
+    pub(crate) log: LogStorage,
+    pub(crate) state: OpenedState,
+    /// The database of the state; `None` where the disk is simulated.
+    pub(crate) database: Option<Arc<StateStore>>,
+    pub(crate) snapshot_receiver: SnapshotReceiver,
+}
+
+impl OpenedData {
+    /// The end of the log when it was opened. The state is ahead after a restore, or an interrupted
+    /// snapshot.
+    pub(crate) fn last(&self) -> Position {
+        position(self.log.disk().last_at_open().max(self.state.machine.applied()))
+    }
+
+    /// Stores the member id, before its first use. A blank vote goes first: an id without a vote
+    /// shows that the log was deleted.
+    pub(crate) async fn store_id(&mut self, directory: &Path, id: u64) -> io::Result<()> {
+        if self.log.disk().vote().is_none() {
+            self.log.disk().save_vote(Vote::new(0, id)).await?;
+        }
+        if self.identity.member == id {
+            return Ok(());
+        }
+
+        self.identity.member = id;
+        let directory = directory.to_owned();
+        let identity = self.identity.clone();
+        run_blocking(move || Ok(identity.write(&directory)?)).await
+    }
+
+    /// Closes the directory, and releases its lock.
+    pub(crate) async fn close(self) -> io::Result<()> {
+        run_blocking(move || {
+            let Self { lock, log, state, database, snapshot_receiver, .. } = self;
+            let OpenedState { machine, storage, reader, thread, .. } = state;
+            drop((log, database, snapshot_receiver, machine, storage, reader));
+            if thread.is_some_and(|applier| applier.join().is_err()) {
+                tracing::error!("the thread that applies the log panicked");
+            }
+            drop(lock);
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// Opens a data directory, and reads all of its state.
+pub(crate) async fn open(
+    config: &NodeConfig,
+    shared: &SharedParts,
+) -> Result<OpenedData, OpenError> {
+    let config = config.clone();
+    let id = config.id;
+    let directory = config.data_dir.clone();
+    let keyring = config.keyring.clone();
+    let metrics = shared.metrics.clone();
+    let pending_writes = shared.pending_writes.clone();
+    let Hooks { faults, environment, exit, .. } = shared.hooks.clone();
+
+    let apply_faults = faults.clone();
+    let listeners = ApplyListeners {
+        metrics: metrics.clone(),
+        pending: shared.pending.clone(),
+        removed_ids: shared.removed_ids.clone(),
+        revocations: shared.revocations.clone(),
+        hash_history: shared.hash_history.clone(),
+        fence: Fence::new(&directory, exit),
+        environment: environment.clone(),
+        is_skipped: Box::new(move |command| {
+            apply_faults.as_ref().is_some_and(|faults| faults.is_skipped(id, command))
+        }),
+    };
+
+    let work = move || {
+        let lock = if environment.is_some() {
+            None
+        } else {
+            Some(raft_log::DataDirectory::lock(&directory)?)
+        };
+        if let Some(why) = fence::reason(&directory)? {
+            return Err(OpenError::Fenced(why));
+        }
+
+        let (disk, database, loaded): (_, _, machine::Loaded) = match environment {
+            Some(environment) => {
+                let OpenedStorage { log, recovered, storage, state, applied } =
+                    environment.open(keyring.clone())?;
+                (LogDisk::new(log, recovered)?, None, (storage, state, applied))
+            }
+            None => {
+                let before_write = move || {
+                    if let Some(faults) = &faults {
+                        faults.wait_for_disk(id);
+                    }
+                };
+                let (disk, loaded) = std::thread::scope(|scope| {
+                    let log = scope.spawn(|| LogDisk::open(&directory.join("log"), before_write));
+                    let loaded = machine::load(&directory, keyring.clone());
+                    (log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), loaded)
+                });
+                let disk = disk?;
+                let (database, state, applied) = loaded?;
+                (disk, Some(database.clone()), (database, state, applied))
+            }
+        };
+        let state = machine::open(&directory, loaded, &disk, keyring.clone(), listeners)?;
+        rebuild::check_log_and_state(&disk, state.machine.applied())?;
+
+        let log = LogStorage::new(disk, pending_writes, metrics.clone());
+        let identity = load_identity(&directory, &config, &log.disk(), &state.machine)?;
+        let snapshot_receiver = SnapshotReceiver::new(
+            directory.join("incoming"),
+            state.storage.clone(),
+            keyring,
+            metrics,
+        )?;
+        Ok(OpenedData { lock, identity, log, state, database, snapshot_receiver })
+    };
+    run_blocking(move || Ok(work())).await?
+}
+
+/// Reads the identity, and completes it: a new directory draws a birth, and a restored one gets its
+/// cluster and its id. Blocks.
+fn load_identity(
+    directory: &Path,
+    config: &NodeConfig,
+    log: &LogDisk,
+    machine: &StateMachine,
+) -> Result<Identity, OpenError> {
+    // A restored cluster begins with a state and no log.
+    let last = log.last_at_open().max(machine.applied());
+    let stored = Identity::read(directory)?;
+    let new = || Identity { cluster: String::new(), member: 0, birth: RandomSource.id() };
+    let mut identity = stored.clone().unwrap_or_else(new);
+    if identity.birth == 0 && last.is_none() {
+        // Its id is unused, and comes with the configuration.
+        return Ok(Identity { cluster: identity.cluster, ..new() });
+    }
+
+    // A directory that has only waited for one cluster may join another.
+    if identity.cluster.is_empty() || (identity.member == 0 && config.has_joined()) {
+        identity.cluster.clone_from(&config.cluster_id);
+    }
+    if identity.member == 0
+        && let Some(last) = last
+    {
+        if config.has_joined() {
+            // The entries are another member's, and the membership check fences them.
+            return Ok(identity);
+        }
+        // A founder that was rebuilt has a later id than the configured one.
+        let logged = latest_membership(log, position(machine.applied()).entries, last.index)?;
+        let membership = logged.unwrap_or_else(|| machine.membership().membership().clone());
+        let namesakes = membership.nodes().filter(|(_, member)| member.name == config.name);
+        identity.member = namesakes.map(|(id, _)| *id).fold(config.id, u64::max);
+    }
+
+    if stored.as_ref() != Some(&identity) {
+        identity.write(directory)?;
+    }
+    Ok(identity)
+}
