@@ -42,6 +42,7 @@ pub static CLUSTER_ROLE: Kind = Kind {
     schema: "io.k8s.api.rbac.v1.ClusterRole",
     strategy: Strategy {
         validate: validate_cluster_role,
+        warnings: |role, _| grant_warnings(ClusterRole::of(role)),
         create_on_update: true,
         ..Strategy::PLAIN
     },
@@ -126,6 +127,21 @@ fn validate_rules(
             );
         }
     }
+}
+
+/// Warns of grants of keys with a `*` that looks like a wildcard and is none.
+fn grant_warnings(role: &ClusterRole) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (index, rule) in role.rules().iter().enumerate() {
+        if !rule.verbs().iter().any(|verb| matches!(verb, "read-keys" | "write-keys")) {
+            continue;
+        }
+        let urls = rule.non_resource_urls().iter();
+        warnings.extend(urls.filter(|url| url.trim_end_matches('*').contains('*')).map(|url| {
+            format!("rules[{index}].nonResourceURLs: in {url:?}, only a final \"*\" is a wildcard")
+        }));
+    }
+    warnings
 }
 
 fn validate_cluster_role(object: &Value) -> Causes {
@@ -262,6 +278,17 @@ mod tests {
             &CLUSTER_ROLE_BINDING,
             json!({"roleRef": {"kind": "Role", "name": "admin"}}),
             &["roleRef.kind: Unsupported value: \"Role\": supported values: \"ClusterRole\""],
+        );
+    }
+
+    #[test]
+    fn a_grant_of_keys_with_an_inner_star_gets_a_warning() {
+        let urls = ["/w/*", "/w/*/status"];
+        let rule = |verb| json!({"nonResourceURLs": urls, "verbs": [verb]});
+        let role = json!({"rules": [rule("get"), rule("write-keys")]});
+        assert_eq!(
+            (CLUSTER_ROLE.strategy.warnings)(&role, None),
+            [r#"rules[1].nonResourceURLs: in "/w/*/status", only a final "*" is a wildcard"#]
         );
     }
 

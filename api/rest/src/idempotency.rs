@@ -58,9 +58,11 @@ pub(crate) async fn serve(
     let line =
         format!("{method} {}?{}", request.uri().path(), parameters.collect::<Vec<_>>().join("&"));
     let headers = request.headers().clone();
+    let arrival = request.extensions().get().copied();
     let body = RequestBody::read(request).await?;
     let content = [line.as_bytes(), body.content_type.as_bytes(), &body.bytes[..]];
     let id = request_id::parse(&headers, &context.identity, &content, &*api.config.keyring)?;
+    let id = id.of_attempt(arrival);
 
     let mut write = Write { api, context, route, method, query, body, id };
     warning::add_kind_warning(write.run_once().await, &write.context)
@@ -93,7 +95,7 @@ impl Write<'_> {
         }
 
         if request_id::find(store, &self.id)?.is_none() {
-            let attempt = Arc::new(IdentifiedWrite::new(self.id.to_record(), self.context.kind));
+            let attempt = Arc::new(IdentifiedWrite::new(self.id.clone(), self.context.kind));
             self.context.identified = Some(attempt.clone());
             let answer = self.run().await;
             // Without a commit of its own, this attempt records its answer. A failure that is worth
@@ -162,11 +164,7 @@ impl Write<'_> {
 
     /// Records the id without a write. Returns false if another attempt was first.
     async fn record(&self, note: String) -> Result<bool, Status> {
-        let command = Command::Identified(
-            self.id.to_record(),
-            note,
-            Box::new(Command::EtcdTxn(Txn::default())),
-        );
+        let command = self.id.wrap(note, Command::EtcdTxn(Txn::default()));
         let outcomes = self.api.store.propose(vec![command], self.context.deadline).await;
         let outcomes = outcomes.map_err(|error| Status::from_propose_error(&error))?;
         Ok(matches!(outcomes[..], [Outcome::Txn { .. }]))

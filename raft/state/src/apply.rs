@@ -105,6 +105,7 @@ impl State {
     pub fn snapshot(&self) -> Snapshot {
         let mut snapshot = self.live.clone();
         snapshot.requests = self.requests.by_key.clone();
+        snapshot.request_position = self.requests.position();
         snapshot
     }
 
@@ -262,7 +263,13 @@ impl State {
                 Ok(self.apply_one(command, applied))
             }
             Command::Conditional(..) => Err(Refusal::PRECONDITION_FAILED),
-            Command::Identified(id, note, command) => {
+            Command::IdentifiedSince(id, since, ..)
+                if self.requests.may_have_forgotten(id, *since) =>
+            {
+                Err(Refusal::OutcomeUnknown)
+            }
+            Command::Identified(id, note, command)
+            | Command::IdentifiedSince(id, _, note, command) => {
                 Ok(self.apply_identified(*id, note, command, applied))
             }
             Command::History(command) => {

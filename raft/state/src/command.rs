@@ -14,7 +14,7 @@ use crate::charge::Charge;
 use crate::cluster_metadata::JoinToken;
 use crate::payload::Payload;
 use crate::txn::Txn;
-use crate::{Epoch, Precondition, RequestId, Revision};
+use crate::{Epoch, Precondition, RequestId, RequestPosition, Revision};
 
 /// The identity of one command across its retries, assigned by the master that took the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -114,6 +114,9 @@ pub enum Command {
     /// A write with a client's id, and the note for its [record](crate::RequestRecord). A known id
     /// is refused as a failed precondition. `Attributed` wraps it, not the reverse.
     Identified(RequestId, String, Box<Command>),
+    /// As `Identified`, with the position that the proposer had when the attempt arrived. Its
+    /// outcome is unknown if the table may have forgotten a later record of the same id.
+    IdentifiedSince(RequestId, RequestPosition, String, Box<Command>),
 }
 
 impl Command {
@@ -122,7 +125,8 @@ impl Command {
         match self {
             Self::Attributed(_, command)
             | Self::Conditional(_, command)
-            | Self::Identified(_, _, command) => command.unattributed(),
+            | Self::Identified(_, _, command)
+            | Self::IdentifiedSince(_, _, _, command) => command.unattributed(),
             other => other,
         }
     }

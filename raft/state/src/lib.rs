@@ -51,7 +51,7 @@ pub use cluster_metadata::revocation::{Revocation, RevocationKind};
 pub use cluster_metadata::setting::ClusterSetting;
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 pub use command::feature::{FEATURE_LEVEL, Feature, OLDEST_LEVEL};
-pub use command::request_id::RequestId;
+pub use command::request_id::{RequestId, RequestPosition};
 pub use command::{
     Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand,
     SequencedCommand,

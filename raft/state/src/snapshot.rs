@@ -9,7 +9,7 @@ use imbl::{OrdMap, OrdSet};
 
 use crate::cluster_metadata::ClusterMetadata;
 use crate::cluster_metadata::request_table::{RequestRecord, RequestsByKey};
-use crate::command::request_id::RequestId;
+use crate::command::request_id::{RequestId, RequestPosition};
 use crate::entry::Entry;
 use crate::entry_tree::{self, EntryTree, Gap};
 use crate::event::Event;
@@ -33,6 +33,7 @@ pub struct Snapshot {
     attached: OrdSet<(i64, Bytes)>,
     pub(crate) cluster_metadata: ClusterMetadata,
     pub(crate) requests: RequestsByKey,
+    pub(crate) request_position: RequestPosition,
     policies: Policies,
     /// The quota whose update last failed with a conflict, and how many updates have failed in a
     /// row.
@@ -170,6 +171,11 @@ impl Snapshot {
     /// The record of the write that had this user's id, whatever its content.
     pub fn request(&self, id: &RequestId) -> Option<&Arc<RequestRecord>> {
         self.requests.get(&id.key)
+    }
+
+    /// Which records [`Self::request`] has had a chance to find.
+    pub fn request_position(&self) -> RequestPosition {
+        self.request_position
     }
 
     /// What a [`Precondition`] compares.

@@ -69,6 +69,15 @@ impl Grantee {
         &self.identity.user
     }
 
+    /// Digests of this user together with a message, under each of the cluster's keys, the active
+    /// one first. An account that was deleted and created again has other digests.
+    pub fn keyed_digests(&self, message: [u8; 8]) -> Vec<[u8; 16]> {
+        let Identity { user, uid, .. } = &self.identity;
+        let length = (user.len() as u64).to_le_bytes();
+        let parts = [b"grantee", &message[..], &length, user.as_bytes(), uid.as_bytes()];
+        self.api.config.keyring.keyed_digests(&parts.concat())
+    }
+
     /// The account to which the call's memory is charged.
     pub fn account(&self) -> &Account {
         &self.open.account

@@ -7,7 +7,7 @@ use api_kinds::Kind;
 use aws_lc_rs::digest;
 use http::{HeaderMap, HeaderName};
 use raft_state::store::Store;
-use raft_state::{Action, Command, Expect, Keyring, RequestId, RequestRecord};
+use raft_state::{Action, Command, Expect, Keyring, RequestId, RequestPosition, RequestRecord};
 
 use super::allowance::tenant_name;
 use crate::{Identity, Status};
@@ -20,23 +20,49 @@ pub const REPLAYED: &str = "idempotent-replayed";
 /// The longest id. A UUID has 36 characters.
 const ID_BYTES_MAX: usize = 255;
 
+/// A request extension: the records that the master had when the request arrived.
+///
+/// An attempt can wait in the socket or the memory of a paused master while the cluster applies
+/// another attempt, and then forgets its id. With this, the log refuses the late one.
+#[derive(Clone, Copy, Debug)]
+pub struct Arrival(pub RequestPosition);
+
 /// Every form in which a master may have recorded a request's id.
 ///
 /// All forms have the same [`RequestId::key`], so the log applies one attempt even while the
 /// keys change. The user's UID is therefore in the digest: the id of a former
 /// account of the same name counts as used for another request.
+#[derive(Clone, Debug)]
 pub struct IdForms {
     /// The form in records of 0.3.0, and of a store without keys. A reader of such a record can
     /// confirm a guess at the request, which may hold a Secret.
     unkeyed: RequestId,
     /// One form for each key, the active one first.
     keyed: Vec<RequestId>,
+    arrival: Option<Arrival>,
 }
 
 impl IdForms {
     /// The form for a new record.
     pub fn to_record(&self) -> RequestId {
         *self.keyed.first().unwrap_or(&self.unkeyed)
+    }
+
+    /// Binds the id to one attempt. Below its feature level, an attempt has no [`Arrival`].
+    #[must_use]
+    pub fn of_attempt(self, arrival: Option<Arrival>) -> Self {
+        Self { arrival, ..self }
+    }
+
+    /// The command with the id, and the note for its record.
+    pub fn wrap(&self, note: String, command: Command) -> Command {
+        let command = Box::new(command);
+        match self.arrival {
+            Some(Arrival(since)) => {
+                Command::IdentifiedSince(self.to_record(), since, note, command)
+            }
+            None => Command::Identified(self.to_record(), note, command),
+        }
     }
 
     fn contains(&self, id: &RequestId) -> bool {
@@ -74,7 +100,7 @@ pub fn parse(
     let digests = keyring.keyed_digests(&[&key, &unkeyed.content, user.uid.as_bytes()].concat());
     let keyed =
         digests.into_iter().map(|content| RequestId { user: tenant, key, content }).collect();
-    Ok(IdForms { unkeyed, keyed })
+    Ok(IdForms { unkeyed, keyed, arrival: None })
 }
 
 fn hash<const BYTES: usize>(parts: &[&[u8]]) -> [u8; BYTES] {
@@ -119,13 +145,13 @@ pub(crate) const FAILED: &str = "F";
 /// One attempt at a REST request with an id.
 #[derive(Debug)]
 pub(crate) struct IdentifiedWrite {
-    id: RequestId,
+    id: IdForms,
     kind: &'static Kind,
     is_committed: AtomicBool,
 }
 
 impl IdentifiedWrite {
-    pub(crate) fn new(id: RequestId, kind: &'static Kind) -> Self {
+    pub(crate) fn new(id: IdForms, kind: &'static Kind) -> Self {
         Self { id, kind, is_committed: AtomicBool::new(false) }
     }
 
@@ -145,7 +171,7 @@ impl IdentifiedWrite {
             };
             format!("{effect}{}", String::from_utf8_lossy(&write.key))
         });
-        Command::Identified(self.id, note, Box::new(command))
+        self.id.wrap(note, command)
     }
 
     pub(crate) fn set_committed(&self) {

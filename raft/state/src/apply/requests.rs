@@ -1,12 +1,11 @@
-//! Applying writes that have a request id, and computing the results of a transaction again for a
-//! retry.
+//! Applying writes that have a request id, and computing the results of a transaction without the
+//! log: for a retry, or because it only reads.
 
 use std::sync::Arc;
 
 use planted_bugs::planted;
 
 use super::ApplyResult;
-use crate::txn::OpResponses;
 use crate::{
     Command, Keyring, Lease, Outcome, Refusal, RequestId, RequestRecord, Snapshot, State, Txn,
 };
@@ -46,21 +45,18 @@ impl State {
         outcome
     }
 
-    /// The responses that a transaction had when it was applied to `before`. Snapshots of the past
+    /// The outcome that a transaction has when it is applied to `before`. Snapshots of the past
     /// have the current leases, so the caller names the leases that the transaction uses.
-    pub fn replay_txn(
+    pub fn evaluate_txn(
         mut before: Snapshot,
         keyring: Arc<dyn Keyring>,
         txn: &Txn,
         leases: &[i64],
-    ) -> OpResponses {
+    ) -> Outcome {
         for id in leases {
             before.set_lease(*id, Some(Lease { ttl_s: 1, grant: 0 }));
         }
         let mut scratch = Self { live: before, ..Self::new(keyring) };
-        match scratch.apply_txn(txn, &mut ApplyResult::default()) {
-            Ok(Outcome::Txn { responses, .. }) => responses,
-            _ => OpResponses::default(),
-        }
+        scratch.apply_txn(txn, &mut ApplyResult::default()).unwrap_or_else(Outcome::Refused)
     }
 }

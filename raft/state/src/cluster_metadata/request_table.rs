@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ClusterMetadataChange;
 use super::record::{MetadataRecord, RecordValue};
-use crate::{Outcome, RequestId, Revision};
+use crate::{Outcome, RequestId, RequestPosition, Revision};
 
 /// The bound of the table: about 100,000 records. Like the next constant, it is part of the log's
 /// format.
@@ -104,6 +104,22 @@ impl RequestTable {
         true
     }
 
+    /// The number of the next record.
+    pub(crate) fn position(&self) -> RequestPosition {
+        RequestPosition(self.by_number.last_key_value().map_or(0, |(last, _)| last + 1))
+    }
+
+    /// Whether this id may have been recorded at `since` or later, and evicted again.
+    pub(crate) fn may_have_forgotten(&self, id: &RequestId, since: RequestPosition) -> bool {
+        // A user's records are evicted in their order.
+        let has_older = self.by_user.range((id.user, 0)..(id.user, since.0)).next().is_some();
+        if has_older || self.by_key.contains_key(&id.key) {
+            return false;
+        }
+        let kept = self.by_number.range(since.0..).count() as u64;
+        since.0 + kept < self.position().0
+    }
+
     /// Adds a record, after making room for it. `compacted` is the store's compaction floor.
     pub(crate) fn add(
         &mut self,
@@ -111,7 +127,7 @@ impl RequestTable {
         compacted: Revision,
         changes: &mut Vec<ClusterMetadataChange>,
     ) {
-        let number = self.by_number.last_key_value().map_or(0, |(last, _)| last + 1);
+        let RequestPosition(number) = self.position();
         while self.bytes + record.size_bytes() > BYTES_MAX
             && let Some(evicted) = self.next_to_evict(compacted)
         {
@@ -189,6 +205,25 @@ mod tests {
             ("request/00000000000000000003", Some(stored))
         );
         assert_eq!(record.change().record(), Some(record));
+    }
+
+    #[test]
+    fn an_id_may_be_forgotten_only_after_a_later_eviction() {
+        let quarter = "x".repeat(BYTES_MAX / 4 - RECORD_BYTES);
+        let mut table = RequestTable::default();
+        for (user, key) in [(1, 0), (2, 1), (2, 2), (2, 3), (2, 4)] {
+            table.add(record(user, key, &quarter), 0, &mut Vec::new());
+        }
+        for (why, user, key, since, expected) in [
+            ("its record is evicted", 2, 1, 1, true),
+            ("the proposer knew the evicted record", 2, 9, 2, false),
+            ("its record is kept", 2, 2, 1, false),
+            ("an older record of its user is kept", 1, 9, 1, false),
+            ("nothing was recorded since", 3, 9, 5, false),
+        ] {
+            let id = record(user, key, "").id;
+            assert_eq!(table.may_have_forgotten(&id, RequestPosition(since)), expected, "{why}");
+        }
     }
 
     #[test]

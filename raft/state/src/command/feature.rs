@@ -18,4 +18,6 @@ impl Feature {
     /// Snapshots in etcd's format have Secrets encrypted. The release before would restore the
     /// ciphertext as their value.
     pub const ENCRYPTED_ETCD_SNAPSHOTS: Self = Self::KubernetesKeyIds;
+    /// The command `IdentifiedSince`.
+    pub const REQUEST_POSITIONS: Self = Self::KubernetesKeyIds;
 }

@@ -13,3 +13,7 @@ pub struct RequestId {
     /// UID, except in a record of 0.3.0.
     pub content: [u8; 16],
 }
+
+/// How many request ids the cluster had recorded at some point of the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RequestPosition(pub(crate) u64);

@@ -4,10 +4,15 @@
 use std::sync::Arc;
 
 use api_rest::Api;
+use api_rest::request_id::{self, Arrival};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::Response;
+use raft_node::Node;
+use raft_state::Feature;
+use raft_state::store::Store;
+use tower::util::MapRequestLayer;
 use trireme_traces::TraceSampler;
 
 /// Authenticates requests as the Kubernetes API does, for routes beside it.
@@ -18,6 +23,19 @@ pub fn authenticate(router: Router, api: Arc<Api>) -> Router {
 /// Applies impersonation, on a master without the Kubernetes API.
 pub fn impersonate(router: Router) -> Router {
     router.layer(from_fn(api_rest::impersonated))
+}
+
+/// Gives requests with an id their [`Arrival`]. It must come before any layer that waits: a master
+/// that wakes from a pause catches up meanwhile.
+pub fn note_arrival(router: Router, node: Arc<Node>) -> Router {
+    router.layer(MapRequestLayer::new(move |mut request: Request| {
+        if request.headers().contains_key(&request_id::HEADER)
+            && node.levels().allow(Feature::REQUEST_POSITIONS)
+        {
+            request.extensions_mut().insert(Arrival(node.snapshot().request_position()));
+        }
+        request
+    }))
 }
 
 /// Traces the requests that the sampler chooses.

@@ -185,6 +185,7 @@ fn start_servers(
         Some(sampler) => middleware::trace(api.router.clone(), sampler),
         None => api.router.clone(),
     };
+    let routes = middleware::note_arrival(routes, node.clone());
 
     let gate = CatchUpGate::of(node.status());
     let mut serve_api = |listener, tls| {

@@ -20,6 +20,11 @@ pub(super) const REGISTRY: &[u8] = b"/registry/";
 /// How much of a key a refusal shows. The refusal travels in a header.
 const SHOWN_BYTES_MAX: usize = 256;
 
+/// The last 20 bits of a lease's id are its creator's signature of the others, so no owner is
+/// stored. Another user matches one lease in a million, and cannot choose which. More bits would
+/// leave fewer than 28 random ones to tell a user's leases apart.
+const SIGNATURE_MASK: i64 = (1 << 20) - 1;
+
 /// A request extension: who calls, and with which rules. A call without one is refused.
 #[derive(Clone)]
 pub(super) enum Caller {
@@ -54,8 +59,8 @@ impl Caller {
         leases.into_iter().try_for_each(|id| self.check_lease(KeyVerb::Write, id, &state))
     }
 
-    /// A lease is judged by the keys that are attached to it. Without any, it is open to every user
-    /// who has the verb on some key.
+    /// A user who has the verb on some key may use the leases that it has created, and those on all
+    /// of whose keys it has the verb.
     pub(super) fn check_lease(
         &self,
         verb: KeyVerb,
@@ -65,7 +70,7 @@ impl Caller {
         let Self::Grantee(grants) = self else { return Ok(()) };
         self.check_any_key(verb)?;
         let is_granted = |key: &Bytes| grants.allows(verb, &KeyRange::one(key.clone()));
-        if state().attached(id).all(is_granted) {
+        if state().attached(id).all(is_granted) || grants.signed_ids(id).any(|own| own == id) {
             return Ok(());
         }
         // The refusal names no key, because the key is another user's.
@@ -131,6 +136,20 @@ impl Grants {
             KeyVerb::Read => &self.readable,
             KeyVerb::Write => &self.writable,
         }
+    }
+
+    /// Marks the id of a new lease as this user's.
+    pub(super) fn sign_lease_id(&self, id: i64) -> i64 {
+        self.signed_ids(id).next().unwrap_or(id)
+    }
+
+    /// The id with this user's signature, under each of the cluster's keys.
+    fn signed_ids(&self, id: i64) -> impl Iterator<Item = i64> {
+        let unsigned = id & !SIGNATURE_MASK;
+        self.grantee.keyed_digests(unsigned.to_le_bytes()).into_iter().map(move |digest| {
+            let signature = i64::from_le_bytes(std::array::from_fn(|index| digest[index]));
+            unsigned | (signature & SIGNATURE_MASK)
+        })
     }
 
     fn allows(&self, verb: KeyVerb, keys: &KeyRange) -> bool {

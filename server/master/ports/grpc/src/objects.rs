@@ -117,7 +117,10 @@ impl v1::objects_server::Objects for Service {
         &self,
         mut request: Request<v1::WatchObjectsRequest>,
     ) -> Answer<Self::WatchStream> {
+        let begins_now = request.get_ref().resource_version.is_empty();
         if request.get_ref().resource_version == "0" {
+            // In REST, "0" allows a stale state. Without a version, a watch begins with the latest.
+            request.get_mut().resource_version.clear();
             request.extensions_mut().insert(api_rest::ResumableWatch);
         }
         let (call, watch) = RestCall::of(request);
@@ -126,7 +129,6 @@ impl v1::objects_server::Objects for Service {
             .filter(|target| target.subresource.is_empty())
             .ok_or_else(|| invalid("target.subresource must be empty for a watch"))?;
 
-        let begins_now = watch.resource_version.is_empty();
         let call = call
             .with("watch", "true")
             .with("allowWatchBookmarks", "true")

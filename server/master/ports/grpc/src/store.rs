@@ -81,7 +81,11 @@ impl Service {
             .await
         {
             Ok((past, _room)) => {
-                Ok(State::replay_txn(past.snapshot, self.keyring.clone(), txn, &footprint.leases))
+                let keyring = self.keyring.clone();
+                match State::evaluate_txn(past.snapshot, keyring, txn, &footprint.leases) {
+                    Outcome::Txn { responses, .. } => Ok(responses),
+                    _ => Ok(OpResponses::default()),
+                }
             }
             Err(PastError::Read(ReadError::Compacted { .. }) | PastError::NoRoom(_)) => {
                 Ok(OpResponses::default())
@@ -252,9 +256,15 @@ impl v1::store_server::Store for Service {
             return Err(mark_not_applied(Status::permission_denied(message)));
         }
 
-        let command = Command::EtcdTxn(txn.clone());
-        let (outcome, record) =
-            write.propose(&*self.store, &self.budget, command, String::new()).await?;
+        let (outcome, record) = if txn.is_read_only() {
+            let latest = self.store.read(ReadLevel::Linearizable, write.until).await;
+            let latest =
+                latest.map_err(|error| mark_not_applied(status::from_read_error(&error)))?;
+            (State::evaluate_txn(latest, self.keyring.clone(), &txn, &[]), None)
+        } else {
+            let command = Command::EtcdTxn(txn.clone());
+            write.propose(&*self.store, &self.budget, command, String::new()).await?
+        };
         let Outcome::Txn { revision, succeeded, mut responses } = outcome else {
             return Err(unexpected(&outcome));
         };
@@ -292,7 +302,7 @@ impl v1::store_server::Store for Service {
         }
 
         let ttl_s = ttl_s.max(TTL_MIN_S);
-        let id = grant_budget::new_lease_id(&write.caller);
+        let id = grant_budget::new_lease_id(&write.caller, &self.store.snapshot());
         let command = Command::LeaseGrant { id, ttl_s };
         let proposed = Instant::now();
         let until = deadline(request.metadata());

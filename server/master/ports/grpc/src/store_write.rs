@@ -36,10 +36,8 @@ impl StoreWrite {
                 .get()
                 .ok_or_else(|| Status::unauthenticated("a request id needs a user"))?;
             let content = request.get_ref().encode_to_vec();
-            write.id = Some(
-                request_id::parse(headers, user, &[method.as_bytes(), &content], keyring)
-                    .map_err(refusal)?,
-            );
+            let id = request_id::parse(headers, user, &[method.as_bytes(), &content], keyring);
+            write.id = Some(id.map_err(refusal)?.of_attempt(request.extensions().get().copied()));
         }
         Ok(write)
     }
@@ -64,7 +62,7 @@ impl StoreWrite {
         if record.is_none() {
             let _in_flight = budget.admit(store, &self.caller, &command, self.until).await?;
             let command = match &self.id {
-                Some(id) => Command::Identified(id.to_record(), note, Box::new(command)),
+                Some(id) => id.wrap(note, command),
                 None => command,
             };
             let proposed = store.propose(vec![command], self.until).await;

@@ -47,7 +47,7 @@ const REMEASURED_ENTRIES_MAX: usize = 1000;
 /// So the largest measurement takes about a hundredth of a processor.
 const REUSE_TIME: Duration = Duration::from_secs(1);
 
-/// The bits of a lease's id that stay random, so that nobody guesses it. The other 15 are the tag.
+/// The bits of a lease's id that nobody can guess. The other 15 are the tag.
 const RANDOM_BITS: u32 = 48;
 /// The first key after Kubernetes' objects.
 const AFTER_REGISTRY: &[u8] = b"/registry0";
@@ -86,12 +86,15 @@ struct Check<'a> {
     now: Instant,
 }
 
-/// An id for a lease of this caller.
-pub(super) fn new_lease_id(caller: &Caller) -> i64 {
-    rand::random_range(match caller {
-        Caller::Administrator => 1..=i64::MAX,
-        Caller::Grantee(grants) => lease_ids(grants.ranges(KeyVerb::Write)),
-    })
+/// An id for a lease of this caller, which no lease of `state` has.
+pub(super) fn new_lease_id(caller: &Caller, state: &Snapshot) -> i64 {
+    let Caller::Grantee(grants) = caller else { return rand::random_range(1..=i64::MAX) };
+    loop {
+        let id = grants.sign_lease_id(rand::random_range(lease_ids(grants.ranges(KeyVerb::Write))));
+        if id != 0 && !state.leases().contains_key(&id) {
+            return id;
+        }
+    }
 }
 
 /// The same on all masters, and for all users who may write the same keys.
