@@ -13,6 +13,8 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use trireme_net::readiness::Probe;
 
+use crate::silence::Responsiveness;
+
 /// How often a master's readiness is probed while clients connect. A stopped master gets no more
 /// connections after this time.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -26,7 +28,8 @@ const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const PROBE_LIMIT: Duration = Duration::from_secs(3);
 
 /// A master's connections are closed when it has failed its probes for this long while another
-/// master was ready. A master that stops drains its connections in less time.
+/// master was ready. A master that stops drains its connections in less time. With a second
+/// witness, `silence.rs` closes them earlier.
 ///
 /// For a silent master, this counts from its last good probe: its clients have waited since then.
 const UNREADY_LIMIT: Duration = Duration::from_secs(6);
@@ -64,6 +67,7 @@ pub(crate) struct Backend {
     wanted: Notify,
     /// Since when it has passed no probe while another master was ready.
     unready_since: Mutex<Option<Instant>>,
+    pub(crate) responsiveness: Mutex<Responsiveness>,
     /// Closes its connections.
     pub(crate) close: Notify,
 }
@@ -81,8 +85,17 @@ impl Backend {
             probed_at: watch::Sender::new(Instant::now()),
             wanted: Notify::new(),
             unready_since: Mutex::default(),
+            responsiveness: Mutex::default(),
             close: Notify::new(),
         })
+    }
+
+    pub(crate) fn close_connections(&self, why: &str) {
+        let connections = self.connections.load(Ordering::Relaxed);
+        if connections > 0 {
+            tracing::info!(master = %self.address, connections, "closing its connections: {why}");
+        }
+        self.close.notify_waiters();
     }
 
     /// Looks its name up. The last answer stays when DNS is slow or down.
@@ -179,21 +192,20 @@ pub(crate) fn close_unready(backends: &[Arc<Backend>]) {
         if !is_any_ready || backend.ready.load(Ordering::Relaxed) {
             *since = None;
         } else if since.get_or_insert_with(Instant::now).elapsed() >= UNREADY_LIMIT {
-            if backend.connections.load(Ordering::Relaxed) > 0 {
-                tracing::debug!(master = %backend.address, "closing its connections: it stays unready");
-            }
-            backend.close.notify_waiters();
+            backend.close_connections("it stays unready");
         }
     }
 }
 
-/// The order in which to try the masters: ready ones first and silent ones last, then by load.
+/// The order in which to try the masters: ready ones first, silent and late ones last, then by
+/// load.
 pub(crate) fn order(backends: &[Arc<Backend>]) -> Vec<Arc<Backend>> {
     let mut order = backends.to_vec();
-    order.sort_by_key(|backend| {
+    order.sort_by_cached_key(|backend| {
         (
             !backend.ready.load(Ordering::Relaxed),
             backend.is_silent.load(Ordering::Relaxed),
+            backend.responsiveness.lock().is_late(),
             backend.connections.load(Ordering::Relaxed),
         )
     });

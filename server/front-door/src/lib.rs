@@ -3,12 +3,14 @@
 //! It does not terminate TLS: clients' certificates reach the masters, and it needs no key. A
 //! connection goes to the ready master with the fewest connections, and to the next when that one
 //! does not answer. A master that is no longer ready gets no new connections, and loses its old
-//! ones after some seconds. Any master can list the others, so masters may come and go. Host names
-//! are resolved for each connection, so masters may also move.
+//! ones after some seconds, or sooner if the leader does not hear it either. Any master can list
+//! the others, so masters may come and go. Host names are resolved for each connection, so masters
+//! may also move.
 
 mod backend;
 mod client_hello;
 mod relay;
+mod silence;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -88,6 +90,9 @@ impl FrontDoor {
             if backends.iter().all(|backend| backend.address != address) {
                 let backend = Backend::new(address);
                 backends.push(backend.clone());
+                let door = self.clone();
+                let all = move || door.backends.read().clone();
+                tokio::spawn(silence::keep_asking(backend.clone(), self.probe(&backend), all));
                 let probe = self.probe(&backend);
                 tokio::spawn(backend.keep_probing(probe));
             }
