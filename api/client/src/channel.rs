@@ -26,10 +26,17 @@ const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// A connection that is silent for this long is pinged, and closed when it stays
 /// silent.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// What a master may send on a stream that the program does not read.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// h2 closes a connection whose unread frames, at 256 bytes each, fill half of this window. A watch
+/// of tiny events needs a dozen times its own window there. Memory is limited by the streams.
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 
 /// Makes connections to one master.
 #[derive(Debug)]
 pub(crate) struct Connector {
+    /// The address, for the log.
+    pub(crate) master: String,
     endpoint: Endpoint,
     server: Address,
     /// `None` without TLS.
@@ -58,14 +65,17 @@ impl Connector {
             .http2_keep_alive_interval(KEEP_ALIVE)
             .keep_alive_timeout(KEEP_ALIVE)
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(8 << 20);
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            // h2 counts each late answer to a cancelled attempt as an error of the master.
+            .http2_max_local_error_reset_streams(None);
 
         let tls = config.options.tls.clone().unwrap_or_default();
         let certificates = Certificates::new(tls, config.files.clone())?;
         let proxy = config.proxy_url.as_deref().map(str::parse::<Proxy>).transpose();
         let proxy = proxy.map_err(|error| format!("proxy-url: {error}"))?;
         Ok(Arc::new(Self {
+            master: master.to_owned(),
             endpoint,
             server,
             server_name,

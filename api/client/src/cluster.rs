@@ -19,7 +19,7 @@ impl Client {
     /// When no master answers, or there is no leader.
     pub async fn cluster_status(&self) -> Result<v1::ClusterStatusResponse, Error> {
         let send = |channel, request| async move { cluster(channel).status(request).await };
-        self.masters.call(RetryPolicy::Always, v1::ClusterStatusRequest {}, send).await
+        self.masters.call(RetryPolicy::Read, v1::ClusterStatusRequest {}, send).await
     }
 
     /// Makes a token that lets its bearer join. An unused token expires, so the call is repeated
@@ -53,7 +53,7 @@ impl Client {
         let send =
             |channel, request| async move { cluster(channel).list_revocations(request).await };
         let request = v1::ListRevocationsRequest {};
-        Ok(self.masters.call(RetryPolicy::Always, request, send).await?.revocations)
+        Ok(self.masters.call(RetryPolicy::Read, request, send).await?.revocations)
     }
 
     /// Makes a demoted master a voter again. Returns a note about what the promotion waits for, or

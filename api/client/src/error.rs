@@ -1,6 +1,8 @@
 //! Errors, and whether a call that failed can be repeated.
 
 use std::error::Error as _;
+use std::io;
+use std::sync::Arc;
 
 use tonic::{Code, Status};
 
@@ -31,7 +33,8 @@ pub enum Error {
     /// The masters' certificates do not match the CA or the server name; nothing was changed.
     #[error("check the CA and the server's name: {0}")]
     UntrustedServer(String),
-    /// The session was closed, or its lease was revoked or not renewed in time.
+    /// The session was closed, or its lease was revoked or not renewed in time. See
+    /// [`crate::Session::last_error`].
     #[error("the session has ended")]
     SessionEnded,
     /// Another client deleted the key with which this one waited for a lock.
@@ -55,12 +58,33 @@ impl Error {
 
 impl From<Status> for Error {
     fn from(status: Status) -> Self {
+        if is_from_transport(&status) {
+            return Self::Unreachable(status.message().to_owned());
+        }
         let floor = status.metadata().get("trireme-compacted-revision");
         match floor.and_then(|floor| floor.to_str().ok()?.parse().ok()) {
             Some(floor) => Self::Compacted { floor },
             None => Self::Refused(Box::new(status)),
         }
     }
+}
+
+/// The status that stands in for the response of a silent master.
+pub(crate) fn no_response() -> Status {
+    let mut status = Status::unavailable("it has not answered");
+    status.set_source(Arc::new(io::Error::from(io::ErrorKind::TimedOut)));
+    status
+}
+
+/// Whether a status comes from this side of the connection. tonic reports a broken connection with
+/// almost any code. Unlike a master's status, it has a source.
+pub(crate) fn is_from_transport(status: &Status) -> bool {
+    status.source().is_some()
+}
+
+/// Whether a master asks the client to slow down. A full store is a refusal instead.
+pub(crate) fn is_throttled(status: &Status) -> bool {
+    status.metadata().get("trireme-reason").is_some_and(|reason| reason == "TooManyRequests")
 }
 
 /// Whether the request has not left this process, or a master says that it changed nothing.
@@ -82,7 +106,7 @@ pub(crate) fn is_connect_failure(status: &Status) -> bool {
 pub(crate) fn is_untrusted(status: &Status) -> bool {
     use rustls::CertificateError::{NotValidYet, NotValidYetContext};
     let tls = causes(status)
-        .find_map(|error| error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref());
+        .find_map(|error| error.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref());
     match tls {
         Some(rustls::Error::InvalidCertificate(NotValidYet | NotValidYetContext { .. })) => false,
         Some(rustls::Error::InvalidCertificate(_)) => true,
@@ -92,22 +116,19 @@ pub(crate) fn is_untrusted(status: &Status) -> bool {
 
 /// Whether a retry may succeed, at another master or at the same one later.
 pub(crate) fn is_transient(status: &Status) -> bool {
-    match status.code() {
-        Code::Unavailable => true,
-        // The disk is full there, perhaps not elsewhere; room may return.
-        Code::ResourceExhausted => was_not_applied(status),
-        // tonic reports a broken connection with these codes. Unlike a master's status, it has a
-        // source.
-        Code::Unknown | Code::Internal | Code::Cancelled => status.source().is_some(),
-        _ => false,
-    }
+    status.code() == Code::Unavailable || is_throttled(status) || is_from_transport(status)
+}
+
+/// Whether a stream that has no deadline goes on after this failure.
+pub(crate) fn may_resume(status: &Status) -> bool {
+    is_transient(status) || status.code() == Code::DeadlineExceeded
 }
 
 /// Whether a read failed only because no master serves at the moment.
 pub(crate) fn is_outage(error: &Error) -> bool {
     match error {
         Error::Unreachable(_) | Error::TimedOut(_) => true,
-        Error::Refused(status) => is_transient(status) || status.code() == Code::DeadlineExceeded,
+        Error::Refused(status) => may_resume(status),
         _ => false,
     }
 }
@@ -131,9 +152,15 @@ mod tests {
         let mut full = Status::resource_exhausted("the disk is full");
         check(full.clone(), false, false);
         full.metadata_mut().insert("trireme-applied", "no".parse().unwrap());
+        check(full.clone(), false, true);
+        full.metadata_mut().insert("trireme-reason", "TooManyRequests".parse().unwrap());
         check(full, true, true);
+        let mut broken = Status::resource_exhausted("h2 protocol error");
+        broken.set_source(Arc::new(io::Error::other("too_many_data_frames")));
+        assert!(matches!(Error::from(broken.clone()), Error::Unreachable(_)));
+        check(broken, true, false);
         let mut unreached = Status::unavailable("connecting");
-        unreached.set_source(std::sync::Arc::new(tonic::ConnectError("refused".into())));
+        unreached.set_source(Arc::new(tonic::ConnectError("refused".into())));
         check(unreached, true, true);
     }
 

@@ -1,8 +1,9 @@
 //! The typed client of `trireme.v1`, for the command line, tests and other programs.
 //!
-//! It knows several masters, uses one of them, and fails over to the next. Reads, lists
-//! and watches continue at another master where they stopped, within the caller's deadline. Each
-//! write has a request id, and is retried with it.
+//! It knows several masters, uses one of them, and leaves it when it fails, falls silent or has no
+//! leader. Reads, lists and watches continue at another master where they stopped, within the
+//! caller's deadline. Each write has a request id, and is retried with it. The log goes to
+//! `tracing`.
 //!
 //! Invariants:
 //! - no write is applied twice while the cluster remembers its id;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tonic::Streaming;
 
 use crate::error::is_transient;
-use crate::masters::{Masters, RetryPolicy};
+use crate::masters::{Connection, Masters, RetryPolicy};
 use crate::store_service::store_client;
 use crate::{Error, Freshness};
 
@@ -19,7 +19,7 @@ pub struct List {
     freshness: Freshness,
     last_key: Option<Bytes>,
     revision: Option<u64>,
-    stream: Option<Streaming<v1::ListResponse>>,
+    stream: Option<(Streaming<v1::ListResponse>, Arc<Connection>)>,
     ended: bool,
 }
 
@@ -49,7 +49,7 @@ impl List {
     pub async fn next(&mut self) -> Result<Option<Vec<v1::Entry>>, Error> {
         let deadline = self.masters.deadline();
         while !self.ended {
-            let stream = match &mut self.stream {
+            let (stream, connection) = match &mut self.stream {
                 Some(stream) => stream,
                 None => {
                     let opened = self.open().await?;
@@ -57,7 +57,7 @@ impl List {
                 }
             };
 
-            match stream.message().await {
+            match self.masters.failover.unless_silent(connection, stream.message()).await {
                 Ok(Some(message)) => {
                     self.revision = Some(message.revision);
                     if let Some(entry) = message.entries.last() {
@@ -67,8 +67,7 @@ impl List {
                 }
                 Ok(None) => self.ended = true,
                 Err(status) if is_transient(&status) && std::time::Instant::now() < deadline => {
-                    let (number, _) = self.masters.channel();
-                    self.masters.fail_over(number);
+                    self.masters.failover.fail_over(connection, &status);
                     self.stream = None;
                 }
                 Err(status) => return Err(status.into()),
@@ -89,7 +88,7 @@ impl List {
         Ok((all, self.revision.unwrap_or_default()))
     }
 
-    async fn open(&self) -> Result<Streaming<v1::ListResponse>, Error> {
+    async fn open(&self) -> Result<(Streaming<v1::ListResponse>, Arc<Connection>), Error> {
         let mut keys = crate::store_service::prefix(self.prefix.clone());
         if let Some(last_key) = &self.last_key {
             // With a zero byte appended, this is the first possible key after it.
@@ -109,7 +108,7 @@ impl List {
             request.metadata_mut().remove("grpc-timeout");
             store_client(channel).list(request).await
         };
-        self.masters.call(RetryPolicy::Always, request, send).await
+        self.masters.call_with_connection(RetryPolicy::Read, request, send).await
     }
 }
 

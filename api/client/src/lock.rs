@@ -152,7 +152,7 @@ impl Candidate {
             }
             Err(Error::OutcomeUnknown(cause)) => Err(Error::TimedOut(cause)),
             Err(error) if error.code() == Some(Code::NotFound) => {
-                self.session.end();
+                self.session.end(Some(error));
                 Err(Error::SessionEnded)
             }
             Err(error) => {

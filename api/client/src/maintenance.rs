@@ -46,7 +46,7 @@ impl Client {
     /// When no master answers.
     pub async fn hash(&self) -> Result<v1::HashResponse, Error> {
         let send = |channel, request| async move { maintenance(channel).hash(request).await };
-        self.masters.call(RetryPolicy::Always, v1::HashRequest {}, send).await
+        self.masters.call(RetryPolicy::Read, v1::HashRequest {}, send).await
     }
 }
 

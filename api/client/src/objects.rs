@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use api_proto::v1;
 use api_proto::v1::objects_client::ObjectsClient;
-use tonic::{Code, Status, Streaming};
+use tonic::{Status, Streaming};
 
 use crate::channel::Channel;
-use crate::error::is_transient;
-use crate::masters::{ANSWER_BYTES_MAX, Backoff, Masters, RetryPolicy};
+use crate::error::may_resume;
+use crate::masters::{ANSWER_BYTES_MAX, Backoff, Connection, Masters, RetryPolicy};
 use crate::{Client, Error};
 
 fn objects(channel: Channel) -> ObjectsClient<Channel> {
@@ -23,7 +23,7 @@ impl Client {
     /// What the API refuses, and when no master answers.
     pub async fn get_object(&self, request: v1::GetObjectRequest) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).get(request).await };
-        self.masters.call(RetryPolicy::Always, request, send).await
+        self.masters.call(RetryPolicy::Read, request, send).await
     }
 
     /// Reads one page of a list.
@@ -35,7 +35,7 @@ impl Client {
         request: v1::ListObjectsRequest,
     ) -> Result<v1::ObjectList, Error> {
         let send = |channel, request| async move { objects(channel).list(request).await };
-        self.masters.call(RetryPolicy::Always, request, send).await
+        self.masters.call(RetryPolicy::Read, request, send).await
     }
 
     /// Reads one page of past changes.
@@ -44,7 +44,7 @@ impl Client {
     /// What the API refuses, and when no master answers.
     pub async fn history(&self, request: v1::HistoryRequest) -> Result<v1::HistoryPage, Error> {
         let send = |channel, request| async move { objects(channel).history(request).await };
-        self.masters.call(RetryPolicy::Always, request, send).await
+        self.masters.call(RetryPolicy::Read, request, send).await
     }
 
     /// Drops the past of one object.
@@ -69,7 +69,7 @@ impl Client {
         request: v1::WriteObjectRequest,
     ) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).create(request).await };
-        self.masters.call(RetryPolicy::WithId, request, send).await
+        self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
     /// Replaces an object.
@@ -82,7 +82,7 @@ impl Client {
         request: v1::WriteObjectRequest,
     ) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).update(request).await };
-        self.masters.call(RetryPolicy::WithId, request, send).await
+        self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
     /// Patches or applies an object.
@@ -92,7 +92,7 @@ impl Client {
     /// deadline.
     pub async fn patch_object(&self, request: v1::PatchObjectRequest) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).patch(request).await };
-        self.masters.call(RetryPolicy::WithId, request, send).await
+        self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
     /// Deletes an object.
@@ -105,7 +105,7 @@ impl Client {
         request: v1::DeleteObjectRequest,
     ) -> Result<v1::Object, Error> {
         let send = |channel, request| async move { objects(channel).delete(request).await };
-        self.masters.call(RetryPolicy::WithId, request, send).await
+        self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
     /// Deletes the objects that the selectors match.
@@ -118,7 +118,7 @@ impl Client {
     ) -> Result<v1::DeleteCollectionResponse, Error> {
         let send =
             |channel, request| async move { objects(channel).delete_collection(request).await };
-        self.masters.call(RetryPolicy::WithId, request, send).await
+        self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
     /// The resources that the cluster serves.
@@ -127,7 +127,7 @@ impl Client {
     /// When no master answers.
     pub async fn discover(&self) -> Result<v1::DiscoverResponse, Error> {
         let send = |channel, request| async move { objects(channel).discover(request).await };
-        self.masters.call(RetryPolicy::Always, v1::DiscoverRequest {}, send).await
+        self.masters.call(RetryPolicy::Read, v1::DiscoverRequest {}, send).await
     }
 
     /// Watches the changes after the `resource_version` of a list or an object. With "0" all
@@ -145,7 +145,7 @@ impl Client {
         Ok(ObjectWatch {
             masters: self.masters.clone(),
             request,
-            master: 0,
+            connection: self.masters.failover.current(),
             stream: None,
             held: VecDeque::new(),
         })
@@ -158,8 +158,8 @@ pub struct ObjectWatch {
     masters: Arc<Masters>,
     /// The request that resumes the watch: it has the version of the last event.
     request: v1::WatchObjectsRequest,
-    /// The number of the stream's channel.
-    master: usize,
+    /// The connection of the stream, or of the last attempt to open it.
+    connection: Arc<Connection>,
     stream: Option<Streaming<v1::ObjectEvent>>,
     /// Initial objects are held back until they are all there: their versions may be too old to
     /// resume from.
@@ -184,15 +184,16 @@ impl ObjectWatch {
 
             match self.receive().await {
                 Ok(()) => has_just_renewed = false,
-                Err(status) if is_transient(&status) || status.code() == Code::DeadlineExceeded => {
+                Err(status) if may_resume(&status) => {
                     self.stream = None;
                     self.held.clear();
-                    self.masters.fail_over(self.master);
+                    self.masters.failover.fail_over(&self.connection, &status);
                     backoff.check_trust(&status)?;
                     tokio::time::sleep(backoff.next()).await;
                 }
                 Err(status)
-                    if !has_just_renewed && self.masters.renew_identity(self.master, &status) =>
+                    if !has_just_renewed
+                        && self.masters.renew_identity(&self.connection, &status) =>
                 {
                     has_just_renewed = true
                 }
@@ -202,17 +203,19 @@ impl ObjectWatch {
     }
 
     async fn receive(&mut self) -> Result<(), Status> {
+        let failover = &self.masters.failover;
         let stream = match &mut self.stream {
             Some(stream) => stream,
             closed => {
-                let (master, channel) = self.masters.channel();
-                self.master = master;
+                self.connection = failover.current();
                 let request = self.masters.request(self.request.clone())?;
-                closed.insert(objects(channel).watch(request).await?.into_inner())
+                let mut objects = objects(self.connection.channel());
+                let opened = failover.unless_silent(&self.connection, objects.watch(request));
+                closed.insert(opened.await?.into_inner())
             }
         };
-        let event =
-            stream.message().await?.ok_or_else(|| Status::unavailable("the watch ended"))?;
+        let event = failover.unless_silent(&self.connection, stream.message()).await?;
+        let event = event.ok_or_else(|| Status::unavailable("the watch ended"))?;
 
         // The caller gets only the bookmark that ends the initial objects.
         let is_initial = self.request.resource_version == "0";

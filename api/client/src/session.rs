@@ -1,6 +1,6 @@
 //! Sessions: leases that are renewed in the background. See docs/reference/client-libraries.md.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -29,6 +29,9 @@ pub(crate) struct SessionState {
     /// The runtime for cleaning up, because a lock may be dropped outside of one.
     pub(crate) runtime: Handle,
     lease: i64,
+    ttl: Duration,
+    /// Why the session has ended, or will have at its deadline.
+    last_error: Mutex<Option<Error>>,
     /// When the session ends unless it is renewed. Once this has passed, it never moves ahead.
     deadline: watch::Sender<Instant>,
 }
@@ -52,10 +55,17 @@ impl Client {
             client,
             runtime: Handle::current(),
             lease: lease.id,
+            ttl,
+            last_error: Mutex::new(Some(unanswered())),
             deadline,
         });
         let session = Session { state: state.clone() };
-        tokio::spawn(async move { state.while_alive(state.keep_alive(ttl)).await });
+        tokio::spawn(async move {
+            let _ = state.while_alive(state.keep_alive()).await;
+            if let Some(error) = state.last_error() {
+                tracing::warn!(lease = state.lease, %error, "a session has ended");
+            }
+        });
         Ok(session)
     }
 }
@@ -77,19 +87,25 @@ impl Session {
         self.state.ended().await;
     }
 
-    /// Ends the session and revokes its lease, which releases its locks. If that fails, the lease
-    /// expires.
+    /// Why the session has ended: the failure of its last renewal. `None` while it is alive, and
+    /// after [`Session::close`] has ended it.
+    pub fn last_error(&self) -> Option<Error> {
+        self.state.last_error()
+    }
+
+    /// Ends the session and revokes its lease, which releases its locks. It tries for one TTL, also
+    /// if the session has ended: after an outage, the lease has its full time again.
     pub async fn close(&self) {
-        let timeout = self.state.remaining().min(self.state.client.masters.timeout);
+        let timeout = self.state.ttl.min(self.state.client.masters.timeout);
         let client = self.state.client.with_timeout(timeout);
-        self.state.end();
+        self.state.end(None);
         let _ = client.revoke_lease(self.lease()).await;
     }
 }
 
 impl Drop for Session {
     fn drop(&mut self) {
-        self.state.end();
+        self.state.end(None);
     }
 }
 
@@ -102,8 +118,23 @@ impl SessionState {
         !self.remaining().is_zero()
     }
 
-    pub(crate) fn end(&self) {
-        self.deadline.send_replace(Instant::now());
+    /// Ends the session, unless it has ended.
+    pub(crate) fn end(&self, error: Option<Error>) {
+        if self.is_alive() {
+            self.set_last_error(error);
+            self.deadline.send_replace(Instant::now());
+        }
+    }
+
+    fn last_error(&self) -> Option<Error> {
+        if self.is_alive() {
+            return None;
+        }
+        self.last_error.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set_last_error(&self, error: Option<Error>) {
+        *self.last_error.lock().unwrap_or_else(PoisonError::into_inner) = error;
     }
 
     async fn ended(&self) {
@@ -122,7 +153,8 @@ impl SessionState {
         }
     }
 
-    async fn keep_alive(&self, ttl: Duration) {
+    async fn keep_alive(&self) {
+        let ttl = self.ttl;
         loop {
             let renewed_at = *self.deadline.borrow() - ttl;
             sleep_until(renewed_at + ttl / RENEWALS_PER_TTL).await;
@@ -130,8 +162,11 @@ impl SessionState {
             let sent_at = Instant::now();
             match self.client.with_timeout(self.remaining()).renew_lease(self.lease).await {
                 Ok(_) => self.extend(sent_at + ttl),
-                Err(error) if error.code() == Some(Code::NotFound) => return self.end(),
-                Err(_) => sleep(PAUSE_MAX).await,
+                Err(error) if error.code() == Some(Code::NotFound) => return self.end(Some(error)),
+                Err(error) => {
+                    self.set_last_error(Some(error));
+                    sleep(PAUSE_MAX).await;
+                }
             }
         }
     }
@@ -141,7 +176,13 @@ impl SessionState {
         self.deadline.send_modify(|deadline| {
             if Instant::now() < *deadline {
                 *deadline = until;
+                self.set_last_error(Some(unanswered()));
             }
         });
     }
+}
+
+/// The error of a session whose renewal has neither failed nor succeeded.
+fn unanswered() -> Error {
+    Error::TimedOut("the renewal was not answered".to_owned())
 }

@@ -35,7 +35,7 @@ impl Client {
     ) -> Result<(Option<v1::Entry>, u64), Error> {
         let request = v1::GetRequest { key: key.into(), freshness: Some(freshness.into()) };
         let send = |channel, request| async move { store_client(channel).get(request).await };
-        let response = self.masters.call(RetryPolicy::Always, request, send).await?;
+        let response = self.masters.call(RetryPolicy::Read, request, send).await?;
         Ok((response.entry, response.revision))
     }
 
@@ -128,10 +128,7 @@ impl Client {
     pub async fn grant_lease(&self, ttl_seconds: i64) -> Result<v1::Lease, Error> {
         let send =
             |channel, request| async move { store_client(channel).grant_lease(request).await };
-        self.masters
-            .for_lease()
-            .call(RetryPolicy::WithId, v1::GrantLeaseRequest { ttl_seconds }, send)
-            .await
+        self.masters.call(RetryPolicy::WithId, v1::GrantLeaseRequest { ttl_seconds }, send).await
     }
 
     /// Gives a lease its full time again.
@@ -141,7 +138,7 @@ impl Client {
     pub async fn renew_lease(&self, id: i64) -> Result<v1::Lease, Error> {
         let send =
             |channel, request| async move { store_client(channel).renew_lease(request).await };
-        self.masters.for_lease().call(RetryPolicy::Always, v1::LeaseRef { id }, send).await
+        self.masters.call(RetryPolicy::Renewal, v1::LeaseRef { id }, send).await
     }
 
     /// The time that a lease has left.
@@ -150,7 +147,7 @@ impl Client {
     /// `NOT_FOUND` when the lease has ended.
     pub async fn get_lease(&self, id: i64) -> Result<v1::Lease, Error> {
         let send = |channel, request| async move { store_client(channel).get_lease(request).await };
-        self.masters.call(RetryPolicy::Always, v1::LeaseRef { id }, send).await
+        self.masters.call(RetryPolicy::Read, v1::LeaseRef { id }, send).await
     }
 
     /// Ends a lease and deletes its keys.
@@ -160,6 +157,6 @@ impl Client {
     pub async fn revoke_lease(&self, id: i64) -> Result<v1::RevokeLeaseResponse, Error> {
         let send =
             |channel, request| async move { store_client(channel).revoke_lease(request).await };
-        self.masters.for_lease().call(RetryPolicy::WithId, v1::LeaseRef { id }, send).await
+        self.masters.call(RetryPolicy::WithId, v1::LeaseRef { id }, send).await
     }
 }

@@ -6,8 +6,8 @@ use api_proto::v1;
 use tonic::Streaming;
 
 use crate::Error;
-use crate::error::is_transient;
-use crate::masters::{Backoff, Masters};
+use crate::error::may_resume;
+use crate::masters::{Backoff, Connection, Masters};
 use crate::store_service::store_client;
 
 /// A watch of keys that continues at another master after a failure.
@@ -17,8 +17,8 @@ pub struct Watch {
     keys: v1::KeyRange,
     with_previous: bool,
     position: Position,
-    /// The open stream, with the number of its channel.
-    stream: Option<(usize, Streaming<v1::WatchResponse>)>,
+    /// The open stream, with its connection.
+    stream: Option<(Arc<Connection>, Streaming<v1::WatchResponse>)>,
 }
 
 /// How far a watch has come, so that it can continue at another master.
@@ -92,19 +92,22 @@ impl Watch {
                     }
                     Err(status) => status,
                 },
-                Some((number, stream)) => {
-                    let status = match self.masters.unless_silent(*number, stream.message()).await {
+                Some((connection, stream)) => {
+                    let message = self.masters.failover.unless_silent(connection, stream.message());
+                    let status = match message.await {
                         Ok(Some(message)) => return Ok(self.position.take(message)),
                         Ok(None) => tonic::Status::unavailable("the watch ended"),
                         Err(status) => status,
                     };
-                    self.masters.fail_over(*number);
+                    if may_resume(&status) {
+                        self.masters.failover.fail_over(connection, &status);
+                    }
                     status
                 }
             };
 
             self.stream = None;
-            if !is_transient(&status) && status.code() != tonic::Code::DeadlineExceeded {
+            if !may_resume(&status) {
                 return Err(status.into());
             }
             backoff.check_trust(&status)?;
@@ -114,7 +117,7 @@ impl Watch {
 
     /// Opens the stream, or else replaces a connection whose certificate was refused.
     async fn open(&mut self, may_renew: bool) -> Result<(), tonic::Status> {
-        let (number, channel) = self.masters.channel();
+        let connection = self.masters.failover.current();
         let request = v1::WatchRequest {
             keys: Some(self.keys.clone()),
             after: self.position.progress,
@@ -123,14 +126,17 @@ impl Watch {
         self.position.resume();
 
         let request = self.masters.request(request)?;
-        match self.masters.unless_silent(number, store_client(channel).watch(request)).await {
+        let mut store = store_client(connection.channel());
+        match self.masters.failover.unless_silent(&connection, store.watch(request)).await {
             Ok(response) => {
-                self.stream = Some((number, response.into_inner()));
+                self.stream = Some((connection, response.into_inner()));
                 Ok(())
             }
-            Err(status) if may_renew && self.masters.renew_identity(number, &status) => Ok(()),
+            Err(status) if may_renew && self.masters.renew_identity(&connection, &status) => Ok(()),
             Err(status) => {
-                self.masters.fail_over(number);
+                if may_resume(&status) {
+                    self.masters.failover.fail_over(&connection, &status);
+                }
                 Err(status)
             }
         }
