@@ -129,6 +129,11 @@ fn add_user_headers(headers: &mut HeaderMap, identity: &Identity) -> Result<(), 
 }
 
 impl Api {
+    /// Whether another server has this API, such as `metrics.k8s.io/v1beta1`.
+    pub fn is_aggregated(&self, api_version: &str) -> bool {
+        for_path(self, &format!("/apis/{api_version}")).is_some()
+    }
+
     /// Gets a path of an aggregated API, with its query, for a controller.
     ///
     /// # Errors

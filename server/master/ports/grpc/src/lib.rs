@@ -9,6 +9,7 @@ mod backup;
 mod cluster;
 mod deadline;
 mod discovery;
+mod failover;
 mod grant_budget;
 mod grants;
 mod gzip;
@@ -38,17 +39,15 @@ use api_proto::v1::objects_server::ObjectsServer;
 use api_proto::v1::store_server::StoreServer;
 use api_rest::access::Grantee;
 use api_rest::{Api, Identity};
-use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Router};
 use raft_node::Node;
-use raft_state::store::Store as _;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 use tonic::server::NamedService;
-use tonic_health::ServingStatus;
-use tonic_health::server::HealthReporter;
+use tonic_health::pb::health_server::HealthServer;
 use trireme_backup::BackupSource;
 
 use crate::grants::{Caller, Grants};
@@ -56,9 +55,6 @@ use crate::grants::{Caller, Grants};
 pub use audit::mark_audited;
 pub use join::JoinCredentials;
 
-/// The services that health checks may name.
-const SERVICES: [&str; 5] =
-    ["", "trireme.v1.Objects", "trireme.v1.Store", "trireme.v1.Maintenance", "trireme.v1.Cluster"];
 /// What a joining master calls before it has a certificate: joining checks its token.
 const FOR_JOINERS: [&str; 2] = ["/trireme.v1.Cluster/Authority", "/trireme.v1.Cluster/Join"];
 
@@ -79,8 +75,7 @@ pub struct Options {
 /// # Errors
 /// When the descriptors for reflection do not parse: a defect of the build.
 pub fn router(options: &Options) -> anyhow::Result<Router> {
-    let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(reporter, options.node.status()));
+    let health = HealthServer::new(failover::health::Service::new(options.node.clone()));
 
     let reflection = || {
         tonic_reflection::server::Builder::configure()
@@ -122,7 +117,7 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
 /// The routes of `trireme.v1.Objects`. The API's own filters see every call.
 pub fn objects_router(api: Arc<Api>) -> Router {
     let objects = ObjectsServer::new(objects::Service { api: api.clone().router() });
-    let router = add_service(Router::new(), objects);
+    let router = add_service(Router::new(), objects).route_layer(Extension(api.clone()));
     router.route_layer(middleware::from_fn_with_state(api, request_body::read_authenticated))
 }
 
@@ -207,25 +202,4 @@ async fn serve_grantee(
     head.extensions.insert(Caller::Grantee(Arc::new(grants)));
     let response = request_body::read_large(account, Request::from_parts(head, body), next).await?;
     Ok(response.map(|body| response_body::holding(body, grantee)))
-}
-
-/// Sets the health of all services by the member's readiness, for as long as it runs.
-async fn report_health(
-    reporter: HealthReporter,
-    mut status: tokio::sync::watch::Receiver<raft_state::store::StoreStatus>,
-) {
-    let mut reported = None;
-    loop {
-        let ready = status.borrow_and_update().ready;
-        if reported != Some(ready) {
-            reported = Some(ready);
-            let status = if ready { ServingStatus::Serving } else { ServingStatus::NotServing };
-            for service in SERVICES {
-                reporter.set_service_status(service, status).await;
-            }
-        }
-        if status.changed().await.is_err() {
-            return;
-        }
-    }
 }

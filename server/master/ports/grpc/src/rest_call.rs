@@ -17,6 +17,7 @@ use tower::ServiceExt;
 use url::form_urlencoded::byte_serialize;
 
 use crate::deadline::deadline;
+use crate::failover::repetition;
 use crate::status::mark_not_applied;
 
 /// The largest response that is turned into a message. A longer list needs a lower limit.
@@ -159,6 +160,7 @@ impl RestCall {
         method: Method,
         target: &v1::ObjectRef,
     ) -> Result<Response, Status> {
+        repetition::check(&self.headers, &self.extensions, target)?;
         self.send_to(api, method, &path(target)?).await
     }
 
