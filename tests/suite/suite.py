@@ -18,6 +18,8 @@ import results
 ALLOWED_SKIPS = Path(__file__).with_name("allowed-skips.toml")
 # A process that a test left behind may hold the pipe open for ever. What the step itself wrote is read well within this time.
 DRAIN_SECONDS = 5
+# A CI service may keep only the end of the output, where the messages of several failures must fit.
+MESSAGE_CHARACTERS_MAX = 1000
 
 
 def run(command: list[str]) -> tuple[int, str]:
@@ -42,6 +44,17 @@ def run(command: list[str]) -> tuple[int, str]:
     return code, re.sub(r"\x1b(\[[0-9;]*m|\(B)", "", output.decode(errors="replace"))
 
 
+def failure_message(test: str, output: str) -> str:
+    """Why a Rust test failed: its first panic or its error, without a backtrace, and otherwise the end of what it printed."""
+    flags = re.MULTILINE | re.DOTALL
+    section = re.search(rf"^---- {re.escape(test)} stdout ----\n(.*?)^(?:---- [^\n]+ stdout ----|failures:)$", output, flags)
+    printed = section[1] if section else ""
+    # The logs of a cluster follow a line `--- NAME`.
+    end = r"(?=^[Ss]tack backtrace:|^note: run with|^--- |\Z)"
+    message = re.search(rf"(?:^thread '[^\n]*? (?=panicked at )|^(?=Error: ))(.*?){end}", printed, flags)
+    return message[1][:MESSAGE_CHARACTERS_MAX] if message else printed[-MESSAGE_CHARACTERS_MAX:]
+
+
 def step(name: str, command: list[str]) -> None:
     """Runs a step and records its results: those of its tests, or one for the step where it has none."""
     print(f"trireme: {name}", flush=True)
@@ -53,7 +66,8 @@ def step(name: str, command: list[str]) -> None:
     counts = [int(count) for count in re.findall(r"^test result: \w+\. (\d+) passed;", output, re.MULTILINE)]
     failed = "".join(re.findall(r"^failures:\n((?:    .+\n)+)\ntest result", output, re.MULTILINE)).splitlines()
     for test in failed:
-        results.record("failed", test, name)
+        message = failure_message(test.strip(), output).strip()
+        results.record("failed", test, f"{name}: {message}" if message else name)
     for test, reason in re.findall(r"^test (.+?) \.\.\. (ignored.*)", output, re.MULTILINE):
         results.record("skipped", test, reason)
     # A program of tests that crashes prints no list of failures.

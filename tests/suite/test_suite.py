@@ -15,6 +15,8 @@ RUST_TESTS = """
 #[test] fn may_skip() { skip::skip("TRIREME_PREVIOUS does not name the previous release"); }
 #[test] #[ignore] fn ignored() {}
 #[test] fn fails() { panic!(); }
+#[test] fn differs() { println!("noise"); assert_eq!(1, 2); }
+#[test] fn errs() -> Result<(), String> { println!("noise"); Err("no answer".into()) }
 #[test] fn zz_crashes() { std::process::abort(); }
 """
 PYTHON_TESTS = """
@@ -67,9 +69,17 @@ class Report(unittest.TestCase):
     def test_every_failure_is_named_and_later_steps_run(self):
         steps = ["./some-1f --exact passes fails", f"{HERE}/unittests.py . fails", "exit 3", "./some-1f crashes || exit 101", "true"]
         self.assertEqual(self.report(*steps, ci=False), (1, [
-            "FAILED: fails: a step", "FAILED: test_some.Some.test_fails: AssertionError: 1 != 2", "FAILED: a step: exit code 3",
+            "FAILED: fails: a step: panicked at some.rs:7:22: explicit panic",
+            "FAILED: test_some.Some.test_fails: AssertionError: 1 != 2", "FAILED: a step: exit code 3",
             "FAILED: a step: exit code 101", "2 passed, 4 failed, 0 skipped",
         ]))
+
+    def test_the_report_repeats_the_message_of_each_failure(self):
+        for backtrace in (0, 1):
+            self.assertEqual(self.report(f"RUST_BACKTRACE={backtrace} ./some-1f --exact differs errs", ci=True), (1, [
+                "FAILED: differs: a step: panicked at some.rs:8:43: assertion `left == right` failed left: 1 right: 2",
+                'FAILED: errs: a step: Error: "no answer"', "0 passed, 2 failed, 0 skipped",
+            ]))
 
     def test_each_test_runs_in_one_group(self) -> None:
         (self.folder / "deps").mkdir()
