@@ -11,40 +11,29 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/url"
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
-	// The first attempt leaves a silent master after this. It doubles when all masters were silent, so that slow calls end too.
-	attemptLimit = 5 * time.Second
-	// The same for leases, which may last only 2 s, and for callers whose deadlines are shorter than an attempt.
-	silenceLimit = time.Second
-	// A call for a lease has time for this many attempts: two silent masters of five, an election, and a success.
-	leaseAttempts = 4
 	// The longest pause between attempts: about an election.
 	pauseMax = 300 * time.Millisecond
-	// The shortest interval that gRPC allows. Pings find a silent master under a watch.
+	// The shortest interval that gRPC allows. Pings close a silent connection that no sign of life is asked on.
 	pingInterval = 10 * time.Second
+	pingLimit    = 5 * time.Second
 	// The largest message that a master sends.
 	responseBytesMax = 64 << 20
 )
-
-// A master gives these before it looks up the id, so they say nothing about an earlier attempt.
-var inconclusive = []codes.Code{codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented, codes.Internal}
-
-var leaseCalls = []string{"Store/GrantLease", "Store/RenewLease", "Store/RevokeLease"}
 
 type requestIDKey struct{}
 
@@ -67,11 +56,7 @@ type Client struct {
 	config       Config
 	certificates *certificates
 	proxy        *url.URL
-
-	mutex    sync.Mutex
-	master   int
-	conn     *connection
-	isClosed bool
+	failover     *failover
 }
 
 // Connect is New with the configuration of FromEnvironment.
@@ -99,21 +84,37 @@ func New(config Config) (*Client, error) {
 		}
 	}
 	config.Timeout = cmp.Or(config.Timeout, time.Minute)
-	return &Client{config: config, certificates: certificates, proxy: proxy, master: rand.N(len(config.Masters))}, nil
+	config.Logger = cmp.Or(config.Logger, slog.Default())
+	c := &Client{config: config, certificates: certificates, proxy: proxy}
+	c.failover = newFailover(config.Masters, c.connect, config.Logger)
+	return c, nil
 }
 
 // Close ends all calls and watches.
 func (c *Client) Close() error {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	c.isClosed = true
-	if c.conn == nil {
-		return nil
-	}
-	return c.conn.Close()
+	c.failover.close()
+	return nil
 }
 
-// prepare returns the connection in use, and the context with the bearer token.
+// HasMaster is false once calls or watches have found no master with a leader for 2 s, and until one serves again.
+// A client that is not used does not find out.
+func (c *Client) HasMaster() bool {
+	c.failover.mutex.Lock()
+	defer c.failover.mutex.Unlock()
+	return c.failover.hasMaster
+}
+
+// WaitForOutage waits until HasMaster is false. It checks the master meanwhile.
+func (c *Client) WaitForOutage(ctx context.Context) error {
+	return c.failover.waitUntilHasMaster(ctx, false)
+}
+
+// WaitForMaster waits until HasMaster is true. It searches for a master meanwhile.
+func (c *Client) WaitForMaster(ctx context.Context) error {
+	return c.failover.waitUntilHasMaster(ctx, true)
+}
+
+// prepare returns the connection in use, which the caller releases, and the context with the bearer token.
 func (c *Client) prepare(ctx context.Context) (context.Context, *connection, error) {
 	token := c.config.Token
 	if c.config.TokenFile != "" {
@@ -126,34 +127,15 @@ func (c *Client) prepare(ctx context.Context) (context.Context, *connection, err
 	if token != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 	}
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	if c.isClosed {
-		return nil, nil, ErrClosed
-	}
-	var err error
-	if c.conn == nil {
-		c.conn, err = c.connect(c.config.Masters[c.master%len(c.config.Masters)])
-	}
-	return ctx, c.conn, err
-}
-
-// failOver leaves a connection, unless another call has. Other calls on it are retried.
-func (c *Client) failOver(failed *connection) {
-	c.mutex.Lock()
-	defer c.mutex.Unlock()
-	if c.conn == failed {
-		go failed.Close()
-		c.conn = nil
-		c.master++
-	}
+	conn, err := c.failover.use()
+	return ctx, conn, err
 }
 
 // renewIdentity leaves a connection whose certificate may have expired, so that the files are read again. It reports whether it did.
 func (c *Client) renewIdentity(conn *connection, err error) bool {
 	mayBeRenewed := status.Code(err) == codes.Unauthenticated && c.config.pemFiles[string(c.config.Certificate)] != ""
 	if mayBeRenewed {
-		c.failOver(conn)
+		c.failover.failOver(conn, err)
 	}
 	return mayBeRenewed
 }
@@ -166,10 +148,12 @@ func hasEnded(ctx context.Context) bool {
 	return ctx.Err() != nil
 }
 
+func pauseLength() time.Duration { return rand.N(pauseMax) }
+
 func pause(ctx context.Context) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(rand.N(pauseMax)):
+	case <-time.After(pauseLength()):
 	}
 }
 
@@ -180,15 +164,23 @@ func isTransient(err error, trailer metadata.MD) bool {
 	case codes.Internal:
 		// Without a reason it is a broken stream, not the API's answer.
 		return trailer["trireme-reason"] == nil
+	case codes.ResourceExhausted:
+		// Without any metadata it is a stream that HTTP/2 has reset.
+		return len(trailer) == 0 || isThrottled(trailer)
 	}
+	return false
+}
+
+// isThrottled reports whether a master asks the client to slow down. A full store is a refusal instead.
+func isThrottled(trailer metadata.MD) bool {
 	return slices.Contains(trailer["trireme-reason"], "TooManyRequests")
 }
 
-func read[Response any](ctx context.Context, c *Client, method string, request any) (*Response, error) {
+func read[Response any](ctx context.Context, c *Client, method string, request proto.Message) (*Response, error) {
 	return call[Response](ctx, c, &invocation{method: method, request: request})
 }
 
-func write[Response any](ctx context.Context, c *Client, method string, request any) (*Response, error) {
+func write[Response any](ctx context.Context, c *Client, method string, request proto.Message) (*Response, error) {
 	id, _ := ctx.Value(requestIDKey{}).(string)
 	if strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return nil, status.Error(codes.InvalidArgument, "a request id must be printable ASCII")
@@ -198,19 +190,6 @@ func write[Response any](ctx context.Context, c *Client, method string, request 
 	})
 }
 
-// invocation is a call, and how far its attempts got.
-type invocation struct {
-	method  string
-	request any
-	// The request id of a write; empty for a read.
-	id string
-
-	wasSent      bool
-	mayBeApplied bool
-	// An earlier call may have had the id, and no master has decided on this one.
-	mayBeResend bool
-}
-
 func call[Response any](ctx context.Context, c *Client, in *invocation) (*Response, error) {
 	if hasEnded(ctx) {
 		if in.mayBeResend {
@@ -218,86 +197,16 @@ func call[Response any](ctx context.Context, c *Client, in *invocation) (*Respon
 		}
 		return nil, contextError(ctx, nil)
 	}
-	response := new(Response)
-	switch err := c.invoke(ctx, in, response); {
+	in.client = c
+	in.newResponse = func() any { return new(Response) }
+	switch response, err := in.run(ctx); {
 	case err == nil:
-		return response, nil
+		return response.(*Response), nil
 	case in.mayBeApplied || in.mayBeResend:
 		return nil, &OutcomeUnknownError{RequestID: in.id, Err: err}
 	case in.wasSent || err == ErrClosed || errors.Is(err, context.Canceled):
 		return nil, err
 	default:
 		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
-	}
-}
-
-// invoke makes attempts for as long as that is safe and there is time.
-func (c *Client) invoke(ctx context.Context, in *invocation, response any) error {
-	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
-	defer cancel()
-	limit := attemptLimit
-	if slices.Contains(leaseCalls, in.method) {
-		deadline, _ := ctx.Deadline()
-		// A deadline too short for any round trip says nothing about the master.
-		limit = max(pauseMax, min(silenceLimit, time.Until(deadline)/leaseAttempts))
-	}
-	trust := trustCheck{masters: len(c.config.Masters)}
-	hasJustRenewed := false
-
-	for timeouts := 0; ; {
-		attempt, conn, err := c.prepare(ctx)
-		if err != nil {
-			return err
-		}
-		var trailer metadata.MD
-		// gRPC names the peer only if it has opened a stream to it.
-		var master peer.Peer
-		if in.id != "" {
-			attempt = metadata.AppendToOutgoingContext(attempt, "idempotency-key", in.id)
-		}
-		begun := time.Now()
-		attempt, end := context.WithTimeout(attempt, limit)
-		err = conn.Invoke(attempt, "/trireme.v1."+in.method, in.request, response, grpc.Trailer(&trailer), grpc.Peer(&master))
-		end()
-
-		code := status.Code(err)
-		wasSent := master.Addr != nil
-		in.wasSent = in.wasSent || wasSent
-		if hasJustRenewed = !hasJustRenewed && c.renewIdentity(conn, err); hasJustRenewed {
-			continue
-		}
-		if !isTransient(err, trailer) {
-			conn.silentSince.Store(nil)
-			in.mayBeResend = false
-			in.mayBeApplied = in.mayBeApplied && slices.Contains(inconclusive, code)
-			return err
-		}
-		in.mayBeApplied = in.mayBeApplied || in.id != "" && wasSent && !slices.Contains(trailer["trireme-applied"], "no")
-
-		switch {
-		case hasEnded(ctx):
-			// A caller's deadline counts against a master only if that answers no other call either.
-			if ctx.Err() == context.DeadlineExceeded && conn.noteSilence(begun) >= silenceLimit {
-				c.failOver(conn)
-			}
-		case code == codes.DeadlineExceeded && time.Since(begun) >= limit/2:
-			// This attempt has waited, so the next needs no pause.
-			c.failOver(conn)
-			if timeouts++; timeouts%len(c.config.Masters) == 0 {
-				limit = min(2*limit, c.config.Timeout)
-			}
-		case code == codes.ResourceExhausted:
-			pause(ctx)
-		default:
-			c.failOver(conn)
-			pause(ctx)
-		}
-
-		if err := trust.record(conn, wasSent); err != nil {
-			return err
-		}
-		if hasEnded(ctx) {
-			return contextError(ctx, err)
-		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -31,6 +32,8 @@ type Config struct {
 	ServerName string
 	// ProxyURL is an http:// proxy to connect through. Without one, HTTPS_PROXY is tried for a master that is not reached directly.
 	ProxyURL string
+	// Logger gets the log of failovers, outages and lost sessions; slog.Default() by default.
+	Logger *slog.Logger
 
 	// The file that each PEM text came from, to be read again. A text that the program has replaced has none.
 	pemFiles pemFiles

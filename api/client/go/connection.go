@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
@@ -19,15 +18,27 @@ type connection struct {
 	*grpc.ClientConn
 	// Why the last handshake rejected the master's certificate.
 	rejection atomic.Pointer[tls.CertificateVerificationError]
-	// The start of the first attempt that timed out since the last response.
-	silentSince atomic.Pointer[time.Time]
+	master    string
+	// Why gRPC refuses the master's address. There is no ClientConn then.
+	invalid error
+	// Whether the master is of a release that refuses repetitions which are not safe.
+	checksRepetitions atomic.Bool
+
+	// The failover's mutex guards the rest.
+	liveness
+	// The master's place in the list. It only counts up, and is wrapped around.
+	number int
+	// The calls and streams on it, and the failover while it is in use or a candidate. It closes with the last.
+	users int
+	// The number of the latest probe. An earlier one ends with its next sign.
+	latestProbe int
 }
 
-func (c *Client) connect(master string) (*connection, error) {
-	conn := new(connection)
+func (c *Client) connect(master string) *connection {
+	conn := &connection{master: master}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(handshaker{credentials.NewTLS(c.certificates.lastUsable.Load()), c.certificates, conn}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: attemptLimit}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingLimit}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
 	}
 	if dial := c.proxyDialer(master); dial != nil {
@@ -35,20 +46,14 @@ func (c *Client) connect(master string) (*connection, error) {
 		master = "passthrough:///" + master
 		options = append(options, grpc.WithContextDialer(dial))
 	}
-	var err error
-	if conn.ClientConn, err = grpc.NewClient(master, options...); err != nil {
-		return nil, err
-	}
-	return conn, nil
+	conn.ClientConn, conn.invalid = grpc.NewClient(master, options...)
+	return conn
 }
 
-// noteSilence records an attempt that its caller's deadline ended, and returns for how long no call was answered.
-func (conn *connection) noteSilence(begun time.Time) time.Duration {
-	if since := conn.silentSince.Load(); since != nil {
-		return time.Since(*since)
+func (conn *connection) close() {
+	if conn.invalid == nil {
+		_ = conn.Close()
 	}
-	conn.silentSince.Store(&begun)
-	return time.Since(begun)
 }
 
 // handshaker uses the current certificates. It keeps a certificate's error, of which gRPC passes on only the text.

@@ -43,8 +43,8 @@ func (s *Session) TryLock(ctx context.Context, name string) (*Lock, error) {
 
 // acquire puts a key into the queue. Without a condition that the queue is empty, it then waits for its turn.
 func (s *Session) acquire(ctx context.Context, name string, value []byte, ifEmpty []*pb.Compare) (*Lock, error) {
-	if !s.IsAlive() {
-		return nil, ErrSessionEnded
+	if err := s.Err(); err != nil {
+		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -68,7 +68,7 @@ func (s *Session) acquire(ctx context.Context, name string, value []byte, ifEmpt
 		go s.retry(enqueue, lock.dequeue)
 		err = unknown.Err
 	case status.Code(err) == codes.NotFound:
-		s.end()
+		s.end(err)
 	case err != nil:
 	case ifEmpty == nil:
 		if err = lock.waitUntilFirst(ctx, name); err != nil {
@@ -80,8 +80,8 @@ func (s *Session) acquire(ctx context.Context, name string, value []byte, ifEmpt
 		err = ErrLocked
 	}
 
-	if !s.IsAlive() {
-		return nil, ErrSessionEnded
+	if err := s.Err(); err != nil {
+		return nil, err
 	}
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"sync"
 	"time"
@@ -16,6 +17,8 @@ import (
 // Two thirds of the TTL remain for a renewal to find a master that serves.
 const renewalsPerTTL = 3
 
+var errUnanswered = errors.New("the renewal was not answered")
+
 // Session is a lease that a goroutine renews. It ends one TTL after its last acknowledged renewal was sent, which is
 // before the lease can expire.
 type Session struct {
@@ -23,10 +26,12 @@ type Session struct {
 	lease  *pb.LeaseRef
 	ttl    time.Duration
 	ctx    context.Context
-	end    context.CancelFunc
+	cancel context.CancelFunc
 
 	mutex     sync.Mutex
 	renewedAt time.Time
+	// Why the session has ended, or will have at its deadline; nil after Close.
+	lastError error
 }
 
 // NewSession starts a session. The TTL is rounded up to seconds. The context bounds only this call.
@@ -39,10 +44,11 @@ func (c *Client) NewSession(ctx context.Context, ttl time.Duration) (*Session, e
 
 	// The grant may have spent more than a TTL on finding a master.
 	s.renewedAt = time.Now()
+	s.lastError = errUnanswered
 	if _, err := c.RenewLease(ctx, s.lease); err != nil {
 		return nil, err
 	}
-	s.ctx, s.end = context.WithCancel(context.Background())
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	go s.keepAlive()
 	return s, nil
 }
@@ -56,12 +62,36 @@ func (s *Session) Context() context.Context { return s.ctx }
 // IsAlive reads the clock, so its answer is right just after a pause of this process too.
 func (s *Session) IsAlive() bool { return s.remaining() > 0 && s.ctx.Err() == nil }
 
-// Close ends the session and revokes its lease, which releases its locks. If that fails, the lease expires.
+// Err is nil while the session is alive. Afterwards it matches ErrSessionEnded, and names the failure of the last renewal.
+func (s *Session) Err() error {
+	if s.IsAlive() {
+		return nil
+	}
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.lastError == nil {
+		return ErrSessionEnded
+	}
+	return fmt.Errorf("%w: %v", ErrSessionEnded, s.lastError)
+}
+
+// Close ends the session and revokes its lease, which releases its locks. It tries for one TTL, also if the session has
+// ended: after an outage, the lease has its full time again.
 func (s *Session) Close() {
-	s.end()
-	ctx, cancel := context.WithTimeout(context.Background(), s.remaining())
+	s.end(nil)
+	ctx, cancel := context.WithTimeout(context.Background(), s.ttl)
 	defer cancel()
 	_, _ = s.client.RevokeLease(ctx, s.lease)
+}
+
+// end ends the session, unless it has ended.
+func (s *Session) end(cause error) {
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.ctx.Err() == nil && time.Since(s.renewedAt) < s.ttl {
+		s.lastError = cause
+	}
+	s.cancel()
 }
 
 func (s *Session) remaining() time.Duration {
@@ -71,13 +101,18 @@ func (s *Session) remaining() time.Duration {
 }
 
 func (s *Session) keepAlive() {
-	defer s.end()
 	for s.IsAlive() {
 		select {
 		case <-s.ctx.Done():
 		case <-time.After(s.ttl/renewalsPerTTL - time.Since(s.renewedAt)):
 			s.renew()
 		}
+	}
+	s.cancel()
+	s.mutex.Lock()
+	defer s.mutex.Unlock()
+	if s.lastError != nil && !errors.Is(s.lastError, ErrClosed) {
+		s.client.config.Logger.Warn("a session has ended", "lease", s.Lease(), "error", s.lastError)
 	}
 }
 
@@ -87,15 +122,22 @@ func (s *Session) renew() {
 	sentAt := time.Now()
 	switch _, err := s.client.RenewLease(ctx, s.lease); {
 	case status.Code(err) == codes.NotFound || errors.Is(err, ErrClosed):
-		s.end()
+		s.end(err)
 	case err != nil:
+		// An error at the deadline is the last one, although the session has just ended.
+		s.mutex.Lock()
+		if s.ctx.Err() == nil {
+			s.lastError = err
+		}
+		s.mutex.Unlock()
 		pause(ctx)
 	default:
 		s.mutex.Lock()
 		defer s.mutex.Unlock()
 		// A late acknowledgement does not revive the session.
-		if time.Since(s.renewedAt) < s.ttl {
+		if s.ctx.Err() == nil && time.Since(s.renewedAt) < s.ttl {
 			s.renewedAt = sentAt
+			s.lastError = errUnanswered
 		}
 	}
 }

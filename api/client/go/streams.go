@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -16,7 +15,7 @@ import (
 	pb "trireme/client/triremev1"
 )
 
-// The one stream that ends by itself. Unlike a watch, it is silent only if its master is.
+// The one stream that ends by itself.
 const listMethod = "Store/List"
 
 // resume opens a stream again until consume returns nil or a lasting error. consume keeps the position in the request.
@@ -29,8 +28,8 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 		if err != nil {
 			return err
 		}
-		begun := time.Now()
 		attempt, end := context.WithCancel(attempt)
+		go c.failover.cancelWhenLeft(attempt, conn, end)
 		var trailer metadata.MD
 		stream, err := conn.NewStream(attempt, &grpc.StreamDesc{ServerStreams: true}, "/trireme.v1."+method)
 		if err == nil {
@@ -41,18 +40,15 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 				trailer = stream.Trailer()
 			}
 		}
+		wasLeft := attempt.Err() != nil
 		end()
+		c.failover.release(conn)
 		wasSent = wasSent || stream != nil
 
 		if err != nil && hasEnded(ctx) {
 			err = contextError(ctx, err)
-			if method == listMethod && ctx.Err() == context.DeadlineExceeded {
-				if conn.noteSilence(begun) >= silenceLimit {
-					c.failOver(conn)
-				}
-				if !wasSent {
-					return fmt.Errorf("%w: %w", ErrNotSent, err)
-				}
+			if method == listMethod && ctx.Err() == context.DeadlineExceeded && !wasSent {
+				return fmt.Errorf("%w: %w", ErrNotSent, err)
 			}
 			return err
 		}
@@ -60,14 +56,17 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 			continue
 		}
 		if err == nil || !errors.Is(err, io.EOF) && !isTransient(err, trailer) {
-			conn.silentSince.Store(nil)
 			return err
 		}
-		c.failOver(conn)
+		if !isThrottled(trailer) {
+			c.failover.failOver(conn, err)
+		}
 		if err := trust.record(conn, stream != nil); err != nil {
 			return err
 		}
-		pause(ctx)
+		if !wasLeft {
+			pause(ctx)
+		}
 	}
 }
 

@@ -6,11 +6,16 @@ with trireme.Client() as client:
         print("fencing token:", lock.token)
 """
 
+import logging
+
 from .client import Client, ref
 from .config import Config, ConfigError
 from .errors import Cancelled, LockLost, NotSent, OutcomeUnknown, SessionEnded, TimedOut, UntrustedServer
 from .session import Lock, Session
 from .watch import Watch
+
+# The program decides where the log goes.
+logging.getLogger("trireme").addHandler(logging.NullHandler())
 
 __all__ = [
     "Cancelled",

@@ -10,7 +10,6 @@ from typing import Any
 
 import grpc
 
-from .cancellation import Cancellation
 from .config import Config
 from .proxy import environment_proxy
 
@@ -21,7 +20,7 @@ PROBE_SECONDS = 3.0
 UNANSWERED = (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED)
 CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 64 << 20),
-    # Pings find a silent master under a watch.
+    # Pings close a silent connection, also one that the client has left.
     ("grpc.keepalive_time_ms", 5000),
     ("grpc.keepalive_timeout_ms", 5000),
     ("grpc.http2.ping_timeout_ms", 5000),
@@ -32,7 +31,7 @@ CHANNEL_OPTIONS = [
 
 
 class Channel:
-    """After a failover its watches move at once, and it closes when its last call has ended."""
+    """It closes when the client has left it, and its last call has ended."""
 
     def __init__(self, config: Config, master: str, certificates: tuple[bytes | None, ...]) -> None:
         def through(proxy: str | None) -> Any:
@@ -47,9 +46,6 @@ class Channel:
             self._routes.append(through(fallback))
         self._chosen = self._routes[0] if len(self._routes) == 1 else None
         self.certificates = certificates
-        self.abandoned = Cancellation()
-        # The start of the first attempt that timed out since the last response.
-        self.silent_since: float | None = None
 
     def route(self, timeout: float | None) -> Any:
         """gRPC's channel on which the master answered first, or else the direct one."""

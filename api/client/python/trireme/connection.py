@@ -1,48 +1,38 @@
-"""The connection to one master at a time, with failover and retries."""
+"""The connection to one master at a time, with failover and retries. It sends what call.py decides."""
 # mypy: disable-error-code="import-untyped, import-not-found"
 
 from __future__ import annotations
 
 import os
-import random
-import sys
-import threading
+import queue
 import time
 import uuid
-import weakref
 from collections.abc import Callable, Iterator
-from functools import cache
+from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, symbol_database
 
+from .call import Attempt, Call, Code, Delivery, is_throttled, is_transient, is_untrusted, is_write, pause_seconds
 from .cancellation import Cancellation
-from .certificates import Certificates
-from .channel import Channel
 from .config import Config, ConfigError, read_token
-from .errors import Cancelled, NotSent, OutcomeUnknown, TimedOut, UntrustedServer
+from .errors import Cancelled, OutcomeUnknown, TimedOut, UntrustedServer
+from .failover import Link
+from .transport import ThreadTransport, can_start_threads, start_thread
 
 if TYPE_CHECKING:
     from typing_extensions import Self  # noqa: UP035
 
 T = TypeVar("T")
-Code = grpc.StatusCode
-# The first attempt leaves a silent master after this. It doubles when all masters were silent, so that slow calls end too.
-ATTEMPT_SECONDS = 5.0
-# The same for leases, which may last only 2 s, and for callers whose timeouts are shorter than an attempt.
-SILENCE_SECONDS = 1.0
-# A call for a lease has time for this many attempts: two silent masters of five, an election, and a success.
-LEASE_ATTEMPTS = 4
-LEASE_CALLS = {"Store/GrantLease", "Store/RenewLease", "Store/RevokeLease"}
-# The longest pause between attempts: about an election.
-PAUSE_SECONDS = 0.3
-WRITES = {"Txn", "GrantLease", "RevokeLease", "Create", "Update", "Patch", "Delete", "DeleteCollection"}
-# A master gives these before it looks up the id, so they say nothing about an earlier attempt.
-INCONCLUSIVE = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED, Code.INTERNAL}
-# gRPC reports a certificate that it rejects only in the text of its error.
-CERTIFICATE_FAILURES = ("CERTIFICATE_VERIFY_FAILED", "Hostname Verification Check failed", "is not in peer certificate")
+# An attempt that has ended, with its response and its error.
+Outcome = tuple[Attempt, Any, Any]
+
+
+def descriptor_of(method: str) -> Any:
+    return descriptor_pool.Default().FindMethodByName(f"trireme.v1.{method.replace('/', '.')}")
 
 
 @cache
@@ -53,71 +43,27 @@ def is_streaming(method: Any) -> bool:
     return bool(definition.server_streaming)
 
 
-def trailer(error: Any, name: str) -> Any:
-    return dict(error.trailing_metadata() or ()).get(name)
+def report_sending(attempt: Attempt) -> Any:
+    """Empty credentials for an attempt. gRPC asks for them once it is connected, and before it sends anything."""
+    if not can_start_threads():
+        # gRPC asks in a new thread.
+        attempt.was_sent = True
+        return None
+
+    def provide(_context: object, done: Callable[[tuple[()], None], None]) -> None:
+        attempt.was_sent = True
+        done((), None)
+
+    return grpc.metadata_call_credentials(provide)
 
 
-def is_transient(error: Any) -> bool:
-    if error.code() == Code.INTERNAL:
-        # Without a reason it is a broken stream, not the API's answer.
-        return trailer(error, "trireme-reason") is None
-    is_throttled = trailer(error, "trireme-reason") == "TooManyRequests"
-    return is_throttled or error.code() in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.UNKNOWN, Code.CANCELLED)
-
-
-def is_untrusted(error: Any) -> bool:
-    return error.code() == Code.UNAVAILABLE and any(text in error.details() for text in CERTIFICATE_FAILURES)
-
-
-class Delivery:
-    """How far the attempts of one call got, which decides its error."""
-
-    def __init__(self, masters: int, is_write: bool = False) -> None:
-        self._masters = masters
-        self._is_write = is_write
-        self._attempt_sent = threading.Event()
-        self._rejected_certificates = 0
-        self._connect_failure = "no connection in time"
-        # Of the last attempt that was sent.
-        self._sent_error: Any = None
-        self.may_be_applied = False
-
-    def begin_attempt(self) -> Any:
-        """Returns empty credentials for the attempt. gRPC asks for them once it is connected, and before it sends anything."""
-        sent = self._attempt_sent = threading.Event()
-
-        if sys.version_info[:2] == (3, 12) and not threading.main_thread().is_alive():
-            # gRPC asks in a new thread, which this Python may refuse to start while it exits.
-            sent.set()
-            return None
-
-        def provide(_context: object, done: Callable[[tuple[()], None], None]) -> None:
-            sent.set()
-            done((), None)
-
-        return grpc.metadata_call_credentials(provide)
-
-    def record(self, error: Any) -> None:
-        """Records a transient error. Raises UntrustedServer once each master had its turn: one bad certificate fails no call."""
-        if self._attempt_sent.is_set():
-            self._sent_error = error
-            self._rejected_certificates = 0
-            self.may_be_applied |= self._is_write and trailer(error, "trireme-applied") != "no"
-        elif error.code() != Code.DEADLINE_EXCEEDED:
-            self._connect_failure = error.details()
-            self._rejected_certificates += is_untrusted(error)
-            if self._rejected_certificates >= self._masters:
-                raise UntrustedServer(f"check the CA and the server's name: {error.details()}") from error
-
-    def give_up(self, request_id: str) -> NoReturn:
-        error = self._sent_error
-        if error is None:
-            raise NotSent(f"no master could be reached: {self._connect_failure}")
-        if self.may_be_applied:
-            raise OutcomeUnknown(error.details(), request_id) from error
-        if error.code() in (Code.DEADLINE_EXCEEDED, Code.CANCELLED):
-            raise TimedOut(error.details()) from error
-        raise error
+def outcome_of(attempt: Attempt, result: Callable[[], Any]) -> Outcome:
+    try:
+        return attempt, result(), None
+    except grpc.RpcError as error:
+        return attempt, None, error
+    except grpc.FutureCancelledError:
+        return attempt, None, TimedOut("it has not answered")
 
 
 class Connection:
@@ -128,13 +74,10 @@ class Connection:
         if not self._config.masters:
             raise ConfigError("masters must not be empty")
         self.timeout = timeout
-        self._lock = threading.Lock()
-        self._is_closed = False
         self._pid = os.getpid()
-        self._certificates = Certificates(self._config)
-        self._master = random.randrange(len(self._config.masters))
-        self._open_channels: weakref.WeakSet[Channel] = weakref.WeakSet()
-        self._channel = self._connect()
+        self._transport = ThreadTransport(self._config)
+        self._lock = self._transport.lock
+        self._failover = self._transport.failover
 
     def __enter__(self) -> Self:
         return self
@@ -146,10 +89,22 @@ class Connection:
 
     def close(self) -> None:
         """Ends all calls and watches."""
-        with self._lock:
-            self._is_closed = True
-            for channel in self._open_channels:
-                channel.close()
+        self._transport.close()
+
+    def has_master(self) -> bool:
+        """False once calls or watches have found no master with a leader for 2 s, and until one serves again.
+
+        A client that is not used does not find out.
+        """
+        return self._failover.has_master
+
+    def wait_for_outage(self, timeout: float | None = None) -> bool:
+        """Waits until `has_master` is false, and checks the master meanwhile. False after the timeout or `close`."""
+        return self._transport.wait_until_has_master(False, timeout)
+
+    def wait_for_master(self, timeout: float | None = None) -> bool:
+        """Waits until `has_master` is true, and searches for a master meanwhile. False after the timeout or `close`."""
+        return self._transport.wait_until_has_master(True, timeout)
 
     def call(self, method: str, request: Any, request_id: str | None = None, *, timeout: float | None = None) -> Any:
         """Makes a call of Store or Objects, such as "Store/Txn". A stream is returned as a list. Writes get an id by default."""
@@ -159,7 +114,7 @@ class Connection:
             return self._call(method, request, request_id, timeout=timeout)
         except (grpc.RpcError, OSError) as error:
             # An earlier call may have had the caller's id, and only a master can tell.
-            if request_id and method.partition("/")[2] in WRITES and (isinstance(error, OSError) or is_transient(error)):
+            if request_id and is_write(method) and (isinstance(error, OSError) or is_transient(error)):
                 raise OutcomeUnknown(str(error), request_id) from error
             raise
 
@@ -168,121 +123,143 @@ class Connection:
         if timeout <= 0:
             raise TimedOut("the timeout passed before the call")
 
-        is_write = method.partition("/")[2] in WRITES
-        key = (request_id or uuid.uuid4().hex) if is_write else ""
-        deadline = time.monotonic() + timeout
-        limit = min(SILENCE_SECONDS, timeout / LEASE_ATTEMPTS) if method in LEASE_CALLS else ATTEMPT_SECONDS
-        delivery = Delivery(len(self._config.masters), is_write)
-        timeouts = 0
-        while (begun := time.monotonic()) < deadline:
-            channel = self._channel
-            try:
-                response, failure = self._attempt(channel, method, request, delivery, key, min(limit, deadline - begun))
-            except (Cancelled, UntrustedServer, OSError) as error:
-                if delivery.may_be_applied:
-                    raise OutcomeUnknown(str(error), key) from error
-                raise
-
-            if failure is None:
-                return response
-            if self._renew_certificates(channel, failure):
-                continue
-            if delivery.may_be_applied and failure.code() in INCONCLUSIVE and not is_transient(failure):
-                raise OutcomeUnknown(failure.details(), key) from failure
-            if not is_transient(failure):
-                raise failure
-            if time.monotonic() >= deadline:
-                self._note_silence(channel, begun)
-            elif failure.code() == Code.DEADLINE_EXCEEDED and time.monotonic() - begun >= limit / 2:
-                # This attempt has waited, so the next needs no pause.
-                self._fail_over(channel)
-                timeouts += 1
-                limit *= 2 if timeouts % len(self._config.masters) == 0 else 1
-            else:
-                if failure.code() != Code.RESOURCE_EXHAUSTED:
-                    self._fail_over(channel)
-                time.sleep(max(0, min(random.uniform(0, PAUSE_SECONDS), deadline - time.monotonic())))
-        delivery.give_up(key)
-
-    def _attempt(self, channel: Channel, method: str, request: Any, delivery: Delivery, key: str | None, timeout: float) -> tuple[Any, Any]:
-        """Returns the response or gRPC's error. Raises the errors of this process."""
+        key = (request_id or uuid.uuid4().hex) if is_write(method) else ""
+        size = request.ByteSize()
+        with self._lock:
+            call = Call(self._failover, time.monotonic(), method, key, size, timeout)
         try:
-            response = self._send(channel, method, request, delivery, key, timeout)
-            if isinstance(response, grpc.Call):
-                response = list(response)
+            return self._run(call, partial(self._start, method, request, key))
+        except (Cancelled, UntrustedServer, OSError) as error:
+            if call.may_be_applied():
+                raise OutcomeUnknown(str(error), key) from error
+            raise
+
+    def _run(self, call: Call, start: Callable[[Attempt, float, Callable[[Outcome], None]], Callable[[], object]]) -> Any:
+        # None only wakes this thread.
+        outcomes: queue.SimpleQueue[Outcome | None] = queue.SimpleQueue()
+        cancels: dict[Attempt, Callable[[], object]] = {}
+        try:
+            with self._transport.waking(lambda: outcomes.put(None)):
+                while True:
+                    with self._lock:
+                        now = time.monotonic()
+                        attempt = call.next_attempt(now)
+                        abandoned = call.abandoned(now)
+                    if abandoned:
+                        cancels[abandoned]()
+                    if attempt:
+                        try:
+                            cancels[attempt] = start(attempt, call.deadline - now, outcomes.put)
+                        except BaseException:
+                            call.forget(attempt)
+                            raise
+
+                    with suppress(queue.Empty):
+                        if outcome := outcomes.get(timeout=max(call.next_wake(now) - time.monotonic(), 0)):
+                            del cancels[outcome[0]]
+                            if self._is_success(call, outcome):
+                                return outcome[1]
+        finally:
+            for cancel in cancels.values():
+                cancel()
+
+    def _is_success(self, call: Call, outcome: Outcome) -> bool:
+        """Raises the call's error if the outcome ends it with one."""
+        attempt, _, error = outcome
+        with self._lock:
+            if error is None:
+                call.win(time.monotonic(), attempt)
+            elif self._renew_certificates(attempt.link, error):
+                call.forget(attempt)
+            else:
+                call.fail(time.monotonic(), attempt, error)
+        return error is None
+
+    def _start(
+        self, method: str, request: Any, key: str, attempt: Attempt, timeout: float, report: Callable[[Outcome], None]
+    ) -> Callable[[], object]:
+        """Sends an attempt, and returns the function that cancels it. Raises the errors of this process."""
+        try:
+            response = self._send(method, request, attempt, key, timeout)
         except Cancelled:
             raise
         except grpc.RpcError as error:
-            if is_transient(error) and not self._renew_certificates(channel, error):
-                delivery.record(error)
-            return None, error
-        channel.silent_since = None
-        return response, None
+            report((attempt, None, error))
+            return lambda: None
+
+        if not can_start_threads():
+            report(outcome_of(attempt, lambda: list(response) if isinstance(response, grpc.Call) else response))
+            return lambda: None
+        if is_streaming(descriptor_of(method)):
+            start_thread("list", lambda: report(outcome_of(attempt, lambda: list(response))))
+        else:
+            response.add_done_callback(lambda done: report(outcome_of(attempt, done.result)))
+        return partial(response.cancel)
 
     def _resume(self, method: str, request: Any, read: Callable[[Iterator[Any]], Iterator[T]], cancellation: Cancellation) -> Iterator[T]:
         """Opens a stream again whenever it ends, until it is cancelled. `read` keeps the position in the request."""
         delivery = Delivery(len(self._config.masters))
         while not cancellation.event.is_set():
-            channel = self._channel
+            attempt = Attempt(self._failover.current, time.monotonic())
             try:
-                stream = self._send(channel, method, request, delivery, None, None)
+                stream = self._send(method, request, attempt, "", None)
             except Cancelled:
                 return
+            failure = None
             try:
-                with cancellation.register(stream.cancel), channel.abandoned.register(stream.cancel):
+                with cancellation.register(stream.cancel), self._transport.supervising(attempt.link, partial(stream.cancel)):
                     yield from read(stream)
             except grpc.RpcError as error:
-                if self._renew_certificates(channel, error):
+                if self._renew_certificates(attempt.link, error):
                     continue
                 if not is_transient(error):
                     raise
-                delivery.record(error)
+                failure = error
+                delivery.record(attempt, error)
+                delivery.check_trust()
             finally:
                 stream.cancel()
-            if not cancellation.event.is_set():
-                self._fail_over(channel)
-                cancellation.event.wait(random.uniform(0, PAUSE_SECONDS))
 
-    def _send(self, channel: Channel, method: str, request: Any, delivery: Delivery, key: str | None, timeout: float | None) -> Any:
-        descriptor = descriptor_pool.Default().FindMethodByName(f"trireme.v1.{method.replace('/', '.')}")
+            # A stream that the client has cancelled has another master to go to.
+            was_left = failure is not None and failure.code() == Code.CANCELLED and attempt.link is not self._failover.current
+            if not cancellation.event.is_set() and not was_left:
+                if failure is None or not is_throttled(failure):
+                    self._fail_over(attempt.link, "the stream has ended" if failure is None else failure.details())
+                cancellation.event.wait(pause_seconds())
+
+    def _send(self, method: str, request: Any, attempt: Attempt, key: str, timeout: float | None) -> Any:
+        """Returns a stream, or the future of a response; the response itself while no thread can start."""
+        descriptor = descriptor_of(method)
         encode = symbol_database.Default().GetSymbol(descriptor.input_type.full_name).SerializeToString
         decode = symbol_database.Default().GetSymbol(descriptor.output_type.full_name).FromString
         metadata = [("idempotency-key", key)] if key else []
+        if key and attempt.is_repetition:
+            metadata.append(("trireme-repetition", "1"))
         if token := self._config.token:
             metadata.append(("authorization", f"Bearer {read_token(token) if isinstance(token, Path) else token}"))
         try:
             begun = time.monotonic()
-            route = channel.route(timeout)
+            route = attempt.link.channel.route(timeout)
             timeout = None if timeout is None else begun + timeout - time.monotonic()
-            stub = route.unary_stream if is_streaming(descriptor) else route.unary_unary
-            send = stub(f"/trireme.v1.{method}", encode, decode)
-            return send(request, timeout=timeout, metadata=metadata, credentials=delivery.begin_attempt())
+            if is_streaming(descriptor):
+                send = route.unary_stream(f"/trireme.v1.{method}", encode, decode)
+            else:
+                stub = route.unary_unary(f"/trireme.v1.{method}", encode, decode)
+                send = stub.future if can_start_threads() else stub
+            return send(request, timeout=timeout, metadata=metadata, credentials=report_sending(attempt))
         except ValueError:
-            if self._is_closed:
+            if self._transport.is_closed:
                 raise Cancelled("the client is closed") from None
             raise
 
-    def _connect(self) -> Channel:
-        channel = Channel(self._config, self._config.masters[self._master % len(self._config.masters)], self._certificates.current())
-        self._open_channels.add(channel)
-        return channel
-
-    def _renew_certificates(self, channel: Channel, error: Any) -> bool:
+    def _renew_certificates(self, link: Link, error: Any) -> bool:
         """Leaves a channel that failed with certificates that were since renewed. gRPC itself reconnects with the old ones."""
-        if (error.code() == Code.UNAUTHENTICATED or is_untrusted(error)) and channel.certificates != self._certificates.current():
-            self._fail_over(channel)
+        is_refused = error.code() == Code.UNAUTHENTICATED or is_untrusted(error)
+        if is_refused and link.channel.certificates != self._transport.certificates.current():
+            self._fail_over(link, "the certificates were renewed")
             return True
         return False
 
-    def _note_silence(self, channel: Channel, since: float) -> None:
-        """A caller's timeout counts against a master only if that answers no other call either."""
-        since = channel.silent_since = channel.silent_since or since
-        if time.monotonic() - since >= SILENCE_SECONDS:
-            self._fail_over(channel)
-
-    def _fail_over(self, failed: Channel) -> None:
+    def _fail_over(self, failed: Link, reason: str) -> None:
         with self._lock:
-            if self._channel is failed and not self._is_closed:
-                self._master += 1
-                self._channel = self._connect()
-        failed.abandoned.cancel()
+            self._failover.fail_over(time.monotonic(), failed, reason)

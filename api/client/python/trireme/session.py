@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, TypeVar
 
 import grpc
 
+from .call import PAUSE_SECONDS
 from .cancellation import Cancellation
 from .client import Client, encoded
-from .connection import PAUSE_SECONDS, SILENCE_SECONDS
 from .errors import Cancelled, LockLost, OutcomeUnknown, SessionEnded, TimedOut
+from .failover import LOG
 from .v1 import store_pb2 as store
 
 if TYPE_CHECKING:
@@ -26,12 +27,22 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 # Two thirds of the TTL remain for a renewal to find a master that serves.
 RENEWALS_PER_TTL = 3
+# How long the first wait for a lock's loss gives a master to answer: enough for a failover.
+FIRST_READ_SECONDS = 1.0
 # An OSError comes from a token's file.
 FAILURES = (grpc.RpcError, OutcomeUnknown, OSError)
 
 
 def is_lease_gone(error: BaseException) -> bool:
     return isinstance(error, grpc.RpcError) and error.code() == grpc.StatusCode.NOT_FOUND
+
+
+def describe(error: Exception) -> str:
+    return str(error.details() if isinstance(error, grpc.RpcError) else error)
+
+
+def unanswered() -> Exception:
+    return TimedOut("the renewal was not answered")
 
 
 def queue_of(name: str | bytes) -> store.KeyRange:
@@ -51,6 +62,8 @@ class Session:
         self._pid = os.getpid()
         self._ended = Cancellation()
         self._mutex = threading.Lock()
+        # Why the session has ended, or will have at its deadline.
+        self._last_error: Exception | None = unanswered()
         begun = time.monotonic()
         lease = client.grant_lease(ttl_seconds, timeout=timeout)
         self.lease: int = lease.id
@@ -79,11 +92,18 @@ class Session:
         self._ended.event.wait(timeout)
         return not self.is_alive()
 
+    def last_error(self) -> Exception | None:
+        """Why the session has ended: the failure of its last renewal. None while it is alive, and after `close` has ended it."""
+        return None if self.is_alive() else self._last_error
+
     def close(self) -> None:
-        """Ends the session and revokes its lease, which releases its locks. If that fails, the lease expires."""
-        self._ended.cancel()
+        """Ends the session and revokes its lease, which releases its locks.
+
+        It tries for one TTL, also if the session has ended: after an outage, the lease has its full time again.
+        """
+        self._end(None)
         with suppress(*FAILURES):
-            self._client.revoke_lease(self.lease, timeout=min(self._remaining(), self._client.timeout))
+            self._client.revoke_lease(self.lease, timeout=min(self._ttl, self._client.timeout))
 
     def lock(self, name: str | bytes, *, timeout: float | None = None) -> Lock:
         """Waits for a lock, by default for as long as the session lives. Locks are not reentrant.
@@ -128,7 +148,7 @@ class Session:
             return key, self._write_while_alive(enqueue, timeout)
         except grpc.RpcError as error:
             if is_lease_gone(error):
-                self._ended.cancel()
+                self._end(error)
             self._check_alive()
             raise
         except BaseException as error:
@@ -210,22 +230,37 @@ class Session:
                     self._client.renew_lease(self.lease, timeout=self._remaining())
                 except FAILURES as error:
                     if is_lease_gone(error) or isinstance(error, Cancelled):
+                        self._end(error)
                         return
+                    with self._mutex:
+                        if not self._ended.event.is_set():
+                            self._last_error = error
                     self.wait(min(PAUSE_SECONDS, self._remaining()))
                     continue
                 with self._mutex:
                     # A late acknowledgement does not revive the session.
-                    if self._remaining() > 0:
+                    if self._remaining() > 0 and not self._ended.event.is_set():
                         self._renewed_at = sent_at
+                        self._last_error = unanswered()
         finally:
             self._ended.cancel()
+            if self._last_error is not None and not isinstance(self._last_error, Cancelled):
+                LOG.warning("the session of lease %x has ended: %s", self.lease, describe(self._last_error))
+
+    def _end(self, error: Exception | None) -> None:
+        with self._mutex:
+            if self._remaining() > 0 and not self._ended.event.is_set():
+                self._last_error = error
+                self._ended.event.set()
+        self._ended.cancel()
 
     def _remaining(self) -> float:
         return self._renewed_at + self._ttl - time.monotonic()
 
     def _check_alive(self) -> None:
         if not self.is_alive():
-            raise SessionEnded(f"the session of lease {self.lease:x} has ended")
+            cause = "" if self._last_error is None else f": {describe(self._last_error)}"
+            raise SessionEnded(f"the session of lease {self.lease:x} has ended{cause}") from self._last_error
 
 
 class Lock:
@@ -260,7 +295,7 @@ class Lock:
         begun = time.monotonic()
         if self._is_watched.acquire(blocking=False):
             threading.Thread(target=self._watch_key, name="trireme-lock", daemon=True).start()
-            self._was_read.wait(SILENCE_SECONDS)
+            self._was_read.wait(FIRST_READ_SECONDS)
         return self._lost.event.wait(None if timeout is None else begun + timeout - time.monotonic()) or not self._session.is_alive()
 
     def release(self, *, timeout: float | None = None) -> None:
