@@ -32,4 +32,5 @@ pub mod runner;
 pub mod schedule;
 pub mod status_poller;
 pub mod supervisor;
+pub mod waits;
 pub mod workloads;

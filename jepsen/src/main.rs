@@ -21,6 +21,7 @@ use jepsen::common::result::RoundResult;
 use jepsen::nemeses::nemesis::Nemesis;
 use jepsen::progress::{print, summary};
 use jepsen::runner::{self, RoundPlan};
+use jepsen::waits::{self, MasterFault};
 use jepsen::workloads::workload::Workload;
 use jepsen::{faults_only, lasting, nemeses, planted, program, report, schedule, workloads};
 use rustix::process::{Gid, Uid};
@@ -96,6 +97,15 @@ struct Arguments {
     /// seeds.
     #[arg(long, value_name = "ROUNDS", conflicts_with_all = ["loopback", "compose", "latency", "planted", "sample", "workload", "nemesis"])]
     lasting: Option<u64>,
+    /// Only measures how long clients wait when their own master has this fault.
+    #[arg(long, value_name = "FAULT", conflicts_with_all = ["minutes", "masters", "loopback", "compose", "in_docker", "latency", "planted", "sample", "workload", "nemesis", "lasting", "command"])]
+    waits: Option<MasterFault>,
+    /// With --waits: how often the leader is hit, and how often a follower.
+    #[arg(long, default_value_t = 10, requires = "waits")]
+    trials: u32,
+    /// With --waits: a program with further clients. Repeatable.
+    #[arg(long, value_name = "PROGRAM", requires = "waits")]
+    probe: Vec<PathBuf>,
     /// Keeps the cluster's directory with its logs and data.
     #[arg(long)]
     keep: bool,
@@ -259,6 +269,11 @@ fn servable(mut workloads: Vec<&'static Workload>, etcd: bool) -> Vec<&'static W
 async fn exit_code(arguments: Arguments, isolated: Result<()>) -> Result<u8> {
     if !arguments.command.is_empty() {
         return run_command(&arguments, &isolated).await;
+    }
+    if let Some(fault) = arguments.waits {
+        isolated.context("--waits needs network namespaces: run it as root")?;
+        waits::run(fault, arguments.trials, &arguments.probe, arguments.keep).await?;
+        return Ok(0);
     }
     let has_checks =
         !arguments.faults_only && arguments.planted.is_none() && !arguments.asks_for_list();

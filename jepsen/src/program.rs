@@ -54,23 +54,11 @@ pub async fn run(
         keep,
     };
     let cluster = Cluster::start(options).await?;
-    let admin = cluster.directory().join("admin");
     let front_door = FrontDoor::open(&cluster).await?;
-    use_front_door(&admin.join("kubeconfig"), &front_door)?;
 
-    let listed =
-        |address: &dyn Fn(usize) -> String| (0..masters).map(address).collect::<Vec<_>>().join(",");
-    let mut child = Command::new(program)
-        .args(arguments)
-        .env("KUBECONFIG", admin.join("kubeconfig"))
-        .env("TRIREME_MASTERS", listed(&|index| cluster.site().api(index).to_string()))
-        .env(
-            "ETCDCTL_ENDPOINTS",
-            listed(&|index| format!("https://{}", cluster.site().etcd(index))),
-        )
-        .env("ETCDCTL_CACERT", admin.join("ca.crt"))
-        .env("ETCDCTL_CERT", admin.join("admin.crt"))
-        .env("ETCDCTL_KEY", admin.join("admin.key"))
+    let mut child = Command::new(program);
+    give_access(child.args(arguments), &cluster, &front_door)?;
+    let mut child = child
         .kill_on_drop(true)
         .spawn()
         .with_context(|| format!("starting {}", program.display()))?;
@@ -99,6 +87,32 @@ pub async fn run(
     ));
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     Ok(u8::try_from(code.unwrap_or(1))?)
+}
+
+/// Gives a program the administrator's access, by the variables of kubectl, the libraries and
+/// etcdctl.
+pub(crate) fn give_access(
+    command: &mut Command,
+    cluster: &Cluster,
+    front_door: &FrontDoor,
+) -> Result<()> {
+    let admin = cluster.directory().join("admin");
+    use_front_door(&admin.join("kubeconfig"), front_door)?;
+
+    let listed = |address: &dyn Fn(usize) -> String| {
+        (0..cluster.masters()).map(address).collect::<Vec<_>>().join(",")
+    };
+    command
+        .env("KUBECONFIG", admin.join("kubeconfig"))
+        .env("TRIREME_MASTERS", listed(&|index| cluster.site().api(index).to_string()))
+        .env(
+            "ETCDCTL_ENDPOINTS",
+            listed(&|index| format!("https://{}", cluster.site().etcd(index))),
+        )
+        .env("ETCDCTL_CACERT", admin.join("ca.crt"))
+        .env("ETCDCTL_CERT", admin.join("admin.crt"))
+        .env("ETCDCTL_KEY", admin.join("admin.key"));
+    Ok(())
 }
 
 /// Makes the kubeconfig name the front door.

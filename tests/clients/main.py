@@ -22,6 +22,7 @@ import packages
 import postgres
 import runbooks
 import scenarios
+import waits
 from common import run
 
 # Each part's installation and test. Both start in the part's temporary directory.
@@ -35,6 +36,7 @@ PARTS: dict[str, tuple[Callable[[], None], Callable[[], None]]] = {
     "locks": (packages.install, locks.test),
     "planted-locks": (packages.install, locks.test_planted_bug),
     "compose": (compose.install, compose.test),
+    "waits": (waits.install, waits.test),
 }
 # The shell is the namespace's first process, and reaps orphans.
 ISOLATED = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-c", '"$@"; exit', "bash"]

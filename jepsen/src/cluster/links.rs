@@ -22,7 +22,7 @@ pub struct Link {
     pub mbit_per_s: Option<u32>,
 }
 
-/// The links between all masters. Clients' links have no faults.
+/// The links between all masters. Clients' links fail only with an unplugged master.
 pub struct Links {
     masters: usize,
     usual: Link,
@@ -32,6 +32,8 @@ pub struct Links {
     pub off: Mutex<BTreeSet<usize>>,
     /// The masters whose firewalls drop what arrives at their ports. Their own connections work.
     pub closed: Mutex<BTreeSet<usize>>,
+    /// The masters that exchange no packet with anyone, clients included.
+    pub unplugged: Mutex<BTreeSet<usize>>,
 }
 
 impl Links {
@@ -43,6 +45,7 @@ impl Links {
             links: Mutex::new(vec![usual; masters * masters]),
             off: Mutex::default(),
             closed: Mutex::default(),
+            unplugged: Mutex::default(),
         }
     }
 
@@ -68,6 +71,9 @@ impl Links {
     /// The conditions of a link now, for a packet to a port that a master listens on, or to
     /// another.
     pub(super) fn get(&self, from: usize, to: usize, is_to_listener: bool) -> Link {
+        if self.unplugged.lock().iter().any(|master| [from, to].contains(master)) {
+            return Link { cut: true, ..Link::default() };
+        }
         if from >= self.masters || to >= self.masters {
             return Link::default();
         }

@@ -25,6 +25,8 @@ const SHORT: Duration = Duration::from_secs(6);
 const LONG: Duration = Duration::from_secs(15);
 /// A busy machine can fail these too, so they do not show that a bug was found.
 const SERVICE_CHECKERS: &[&str] = &["available", "ready", "expectations", "alive"];
+/// Bugs of the Rust library, which runs in this process.
+const IN_CLIENTS: [Bug; 1] = [Bug::SecondAttemptHasNewId];
 
 /// The workloads and nemeses under which a bug shows soon. Rounds with all of them find it too, but
 /// take longer.
@@ -97,6 +99,12 @@ static SCENARIOS: &[Scenario] = &[
         length: LONG,
     },
     Scenario {
+        bug: Bug::SecondAttemptHasNewId,
+        workloads: &["counter"],
+        nemeses: &["pause"],
+        length: LONG,
+    },
+    Scenario {
         bug: Bug::FenceIgnored,
         workloads: &["append", "bank", "lock"],
         nemeses: &[],
@@ -144,6 +152,13 @@ pub async fn run(
 
     let mut missed = Vec::new();
     for bug in bugs {
+        if IN_CLIENTS.contains(&bug) && !planted_bugs::is_planted(bug) {
+            if !search_in_child(bug).await? {
+                missed.push(bug.name());
+            }
+            continue;
+        }
+
         let begun = Instant::now();
         let result = find(bug, site, disks).await;
         match result.with_context(|| format!("searching for {}", bug.name()))? {
@@ -163,6 +178,14 @@ pub async fn run(
         return Ok(());
     }
     bail!("not found within {LIMIT:?} each: {}", missed.join(", "))
+}
+
+/// Searches in a copy of this program that has the bug itself. Returns whether that found it.
+async fn search_in_child(bug: Bug) -> Result<bool> {
+    anyhow::ensure!(planted_bugs::ACTIVE, "this build of chaos has no planted bugs: use ./x chaos");
+    let mut child = tokio::process::Command::new(std::env::current_exe()?);
+    child.args(["--planted", bug.name()]).env(VARIABLE, bug.name()).kill_on_drop(true);
+    Ok(child.status().await?.success())
 }
 
 enum SearchResult {
