@@ -541,9 +541,9 @@ nightly_model() { attempt env TRIREME_TEST_LARGE_MODEL=1 ./x cargo test --locked
 nightly_sim() {
   local script
   attempt ./x sim --from "$seed" --seconds 1200
-  attempt ./x sim --from "$seed" --seconds 1200 --shipped
-  for script in kill-in-install late-answers spare-follower lasting failover disk-loss; do
-    attempt ./x sim --from "$seed" --seconds 300 --shipped --script "$script"
+  attempt ./x sim --from "$seed" --seconds 600 --model
+  for script in kill-in-install late-answers spare-follower lasting failover disk-loss damage member-changes; do
+    attempt ./x sim --from "$seed" --seconds 300 --script "$script"
   done
 }
 
