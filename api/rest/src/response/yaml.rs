@@ -63,6 +63,9 @@ fn write(value: &Value, depth: usize, out: &mut String) {
             }
             return;
         }
+        Value::String(text) if depth > 0 && fits_literal(text) => {
+            return write_literal(text, depth, out);
+        }
         Value::String(text) => write_string(text, out),
         _ => write_json(value, out),
     }
@@ -98,12 +101,36 @@ fn write_string(text: &str, out: &mut String) {
     if is_plain { out.push_str(text) } else { write_json(&Value::from(text), out) }
 }
 
-/// JSON is YAML, except for some characters that YAML forbids or reads as line breaks.
+/// Whether a text has several lines, and a literal block keeps them without an indicator of its
+/// indentation or of trailing empty lines.
+fn fits_literal(text: &str) -> bool {
+    text.contains('\n')
+        && !text.starts_with([' ', '\n'])
+        && !text.ends_with("\n\n")
+        && text.split('\n').all(|line| !line.ends_with(' ') && !line.contains(needs_escape))
+}
+
+fn write_literal(text: &str, depth: usize, out: &mut String) {
+    out.push_str(if text.ends_with('\n') { "|\n" } else { "|-\n" });
+    for line in text.lines() {
+        if !line.is_empty() {
+            indent(depth, out);
+        }
+        out.push_str(line);
+        out.push('\n');
+    }
+}
+
+/// Whether YAML forbids a character, or reads it as a line break.
+fn needs_escape(character: char) -> bool {
+    character.is_control()
+        || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
+}
+
+/// JSON is YAML, except for the characters that need an escape.
 fn write_json(value: &Value, out: &mut String) {
     for character in value.to_string().chars() {
-        if character.is_control()
-            || matches!(character, '\u{2028}' | '\u{2029}' | '\u{feff}' | '\u{fffe}' | '\u{ffff}')
-        {
+        if needs_escape(character) {
             out.push_str(&format!("\\u{:04x}", u32::from(character)));
         } else {
             out.push(character);

@@ -108,6 +108,13 @@ async fn responses_in_yaml_say_the_same_as_in_json() {
         "a:",
         "- a",
         "a\nb\n",
+        "# a\n\n  b: c\n---",
+        "a\r\nb\r\n",
+        "a\n\n",
+        " a\nb",
+        "\na",
+        "a\n ",
+        "a\n\tb",
         "\u{85}\u{7f}\u{2028}",
         "é",
     ];
@@ -134,6 +141,8 @@ async fn responses_in_yaml_say_the_same_as_in_json() {
             "{path}"
         );
     }
+    let all = server.send(Method::GET, REVISIONS, &[("accept", "application/yaml")], "").await;
+    assert!(String::from_utf8_lossy(&all.body).contains("\n    - |\n      a\n      b\n"));
     let table = server
         .send(
             Method::GET,
