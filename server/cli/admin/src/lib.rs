@@ -3,12 +3,12 @@
 
 pub mod certs;
 pub mod cluster;
+mod cluster_report;
 pub mod doctor;
 pub mod export;
 pub mod health;
 pub mod keys;
 pub mod moment;
-mod outage;
 pub mod output;
 pub mod snapshot;
 pub mod top;

@@ -6,9 +6,9 @@ use api_client::v1::cluster_member::Kind;
 use api_json::{Value, json};
 use trireme_operations::monitoring::cluster::ClusterReport;
 use trireme_operations::monitoring::comparison;
+use trireme_operations::monitoring::outage::{Outage, Presence};
 use trireme_process::say;
 
-use crate::outage::{MemberState, Outage};
 use crate::output::{Output, or_dash};
 
 /// Prints the leader's list of members, with the lags and the commit index of the report.
@@ -69,7 +69,7 @@ pub fn outage(output: Output, outage: &Outage<'_>) {
         json!({
             "id": member.id,
             "name": member.name,
-            "state": MemberState::of(member).name(),
+            "state": Presence::of(member).name(),
             "voter": member.voter,
             "apiAddress": member.api_address,
             "peerAddress": member.peer_address,
@@ -94,7 +94,7 @@ pub fn outage(output: Output, outage: &Outage<'_>) {
             "{:<10}{:<6}{:<10}{:<22}{note}",
             member.name,
             member.id,
-            MemberState::of(member).name(),
+            Presence::of(member).name(),
             member.api_address
         );
     }

@@ -9,9 +9,10 @@ use api_kube::Options;
 use futures::future::{FutureExt, join};
 use tokio::time::{sleep, timeout};
 use trireme_operations::monitoring::cluster::ClusterReport;
+use trireme_operations::monitoring::outage::Outage;
 
 use super::print;
-use crate::outage::{Outage, fetch_report};
+use crate::cluster_report::fetch_report;
 use crate::output::Output;
 
 /// A leader on a LAN answers within this time, also after a failover. A master takes up to 1.5 s

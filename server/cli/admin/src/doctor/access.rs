@@ -26,7 +26,7 @@ pub async fn get(client: &Client, path: &str) -> Result<Value, Error> {
 
 /// The cluster report, from any master.
 pub async fn get_report(access: &Options) -> Result<Value, Error> {
-    let answer = timeout(ANSWER_LIMIT, crate::outage::fetch_report(access)).await;
+    let answer = timeout(ANSWER_LIMIT, crate::cluster_report::fetch_report(access)).await;
     answer.map_err(|_| Error::Broken("no master answers".to_owned()))?
 }
 

@@ -5,12 +5,12 @@ use futures::future::join_all;
 use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
 use trireme_operations::monitoring::comparison;
 use trireme_operations::monitoring::other_clusters::{ClusterRelation, OtherCluster};
+use trireme_operations::monitoring::outage::{Outage, Presence};
 use trireme_operations::monitoring::report::MasterReport;
 use trireme_process::clock::now_us;
 
 use super::access::{connect, get_from};
 use super::findings::Findings;
-use crate::outage::{MemberState, Outage};
 
 /// Certificates are renewed when a third of their time is left, so with a tenth the renewal has
 /// failed.
@@ -158,15 +158,15 @@ fn check_settings(cluster: &ClusterReport, findings: &mut Findings) {
 /// A member that does not serve, while others do.
 fn report_unready(member: &MemberReport, findings: &mut Findings) {
     let MemberReport { name, peer_address, api_address, .. } = member;
-    let advice = match MemberState::of(member) {
-        MemberState::Running => {
+    let advice = match Presence::of(member) {
+        Presence::Running => {
             "open the peer ports between it and the leader in both directions, and read its log".to_owned()
         }
-        MemberState::NoData => {
+        Presence::NoData => {
             "it rejoins by itself, unless the cluster was recovered (docs/operate/lost-quorum.md); its log says why not"
                 .to_owned()
         }
-        MemberState::Silent => format!(
+        Presence::Silent => format!(
             "start it, and open {peer_address} and {api_address} to the other masters. If it is gone for good: docs/operate/lost-master.md"
         ),
     };

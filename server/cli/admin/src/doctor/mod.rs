@@ -22,13 +22,13 @@ use api_kube::{Client, Error, Options};
 use futures::future::LocalBoxFuture;
 use trireme_install::Installation;
 use trireme_operations::monitoring::cluster::ClusterReport;
+use trireme_operations::monitoring::outage::Outage;
 use trireme_process::clock::now_us;
 use trireme_process::say;
 
 use self::access::get;
 use self::findings::Findings;
 use crate::kubeconfig::KubeconfigArgs;
-use crate::outage::Outage;
 
 /// `trireme doctor`
 #[derive(Debug, clap::Args)]

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::history::{self, HistoryReport};
 use super::master_status::MasterStatus;
+use super::outage::OutageReport;
+use super::quorum_periods::QuorumPeriod;
 use super::report::{self, MasterReport};
 use super::summary::{MemberState, Summary};
 
@@ -34,12 +36,16 @@ pub struct ClusterReport {
     pub members: Vec<MemberReport>,
     /// What follows from their reports.
     pub summary: Summary,
+    /// The diagnosis, while no master leads.
+    pub outage: Option<OutageReport>,
+    /// The periods with a quorum, oldest first, when the history was asked for.
+    pub periods: Vec<QuorumPeriod>,
 }
 
 impl ClusterReport {
     pub(super) fn new(asked: u64, members: Vec<MemberReport>) -> Self {
         let at_ms = trireme_process::clock::now_us() / 1000;
-        Self { asked, at_ms, members, summary: Summary::default() }.summarized()
+        Self { asked, at_ms, members, ..Self::default() }.summarized()
     }
 }
 

@@ -1,5 +1,5 @@
-//! The history of a member over the last quarter of an hour: a sample a second, and every change of
-//! leader.
+//! The history of a member over the last quarter of an hour: a sample a second, and its contact
+//! with a quorum.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -10,8 +10,11 @@ pub const PATH: &str = "/trireme/history";
 
 /// Samples kept: a quarter of an hour.
 const SAMPLES_MAX: usize = 900;
-/// Changes of leader kept: more than a healthy cluster has in that time.
-const CHANGES_MAX: usize = 64;
+/// Contacts kept: more than a healthy cluster has in that time.
+const CONTACTS_MAX: usize = 64;
+/// A longer silence interrupts the contact with a leader. It is many heartbeats, also on a slow
+/// link.
+pub(super) const SILENCE_MAX_MS: i64 = 2000;
 
 /// What a member did within one second. Durations are microseconds, rates per second; quantiles are
 /// 0 when nothing happened.
@@ -53,19 +56,20 @@ pub struct Sample {
     pub cpu: f64,
 }
 
-/// This member saw another leader, or lost the one it had.
+/// A time in which a member heard a quorum, or a leader that had one, without interruption.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct LeaderChange {
-    /// Milliseconds since the epoch.
-    pub at_ms: i64,
+pub struct QuorumContact {
     pub term: u64,
-    /// The leader's id; 0 when none is known.
+    /// The leader's id.
     pub leader: u64,
+    /// Milliseconds since the epoch.
+    pub from_ms: i64,
+    pub until_ms: i64,
 }
 
-/// The latest samples and changes of leader.
-#[derive(Debug, Default)]
+/// The latest samples and contacts.
+#[derive(Debug)]
 pub struct History {
     inner: Mutex<Records>,
 }
@@ -73,7 +77,8 @@ pub struct History {
 #[derive(Debug, Default)]
 struct Records {
     samples: VecDeque<Sample>,
-    changes: VecDeque<LeaderChange>,
+    contacts: VecDeque<QuorumContact>,
+    contacts_since_ms: i64,
 }
 
 /// What [`PATH`] answers.
@@ -85,10 +90,16 @@ pub struct HistoryReport {
     /// Oldest first.
     pub samples: Vec<Sample>,
     /// Oldest first.
-    pub changes: Vec<LeaderChange>,
+    pub contacts: Vec<QuorumContact>,
+    /// `contacts` is complete from this moment on. `None` from a master of 0.6.0.
+    pub contacts_since_ms: Option<i64>,
 }
 
 impl History {
+    pub(super) fn new(now_ms: i64) -> Self {
+        Self { inner: Mutex::new(Records { contacts_since_ms: now_ms, ..Records::default() }) }
+    }
+
     pub(super) fn sample(&self, sample: Sample) {
         let samples = &mut self.inner.lock().samples;
         samples.push_back(sample);
@@ -97,17 +108,22 @@ impl History {
         }
     }
 
-    pub(super) fn change(&self, change: LeaderChange) {
-        let changes = &mut self.inner.lock().changes;
-        if changes
-            .back()
-            .is_some_and(|last| (last.term, last.leader) == (change.term, change.leader))
+    /// Records a moment at which this member heard a quorum, or a leader that had one.
+    pub(super) fn contact(&self, term: u64, leader: u64, at_ms: i64) {
+        let mut inner = self.inner.lock();
+        if let Some(last) = inner.contacts.back_mut()
+            && last.term == term
+            && at_ms - last.until_ms <= SILENCE_MAX_MS
         {
+            last.until_ms = at_ms;
             return;
         }
-        changes.push_back(change);
-        if changes.len() > CHANGES_MAX {
-            changes.pop_front();
+
+        inner.contacts.push_back(QuorumContact { term, leader, from_ms: at_ms, until_ms: at_ms });
+        if inner.contacts.len() > CONTACTS_MAX
+            && let Some(forgotten) = inner.contacts.pop_front()
+        {
+            inner.contacts_since_ms = forgotten.until_ms;
         }
     }
 
@@ -115,15 +131,15 @@ impl History {
         self.inner.lock().samples.back().cloned().unwrap_or_default()
     }
 
-    /// Samples and changes after a moment.
+    /// The samples after a moment, and all contacts.
     pub fn since(&self, id: u64, after_ms: i64) -> HistoryReport {
         let inner = self.inner.lock();
         let samples = inner.samples.iter().filter(|sample| sample.at_ms > after_ms);
-        let changes = inner.changes.iter().filter(|change| change.at_ms > after_ms);
         HistoryReport {
             id,
             samples: samples.cloned().collect(),
-            changes: changes.copied().collect(),
+            contacts: inner.contacts.iter().copied().collect(),
+            contacts_since_ms: Some(inner.contacts_since_ms),
         }
     }
 }
@@ -140,17 +156,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_samples_are_forgotten_and_the_same_leader_is_no_change() {
-        let history = History::default();
+    fn old_samples_are_forgotten() {
+        let history = History::new(0);
         for at_ms in 0..1000 {
             history.sample(Sample { at_ms, ..Sample::default() });
         }
-        for (at_ms, leader) in [(1, 0), (2, 3), (3, 3), (4, 2)] {
-            history.change(LeaderChange { at_ms, term: 1, leader });
-        }
         let all = history.since(1, -1);
         assert_eq!((all.samples.len(), all.samples[0].at_ms), (SAMPLES_MAX, 100));
-        assert_eq!(all.changes.iter().map(|change| change.leader).collect::<Vec<_>>(), [0, 3, 2]);
         assert_eq!(history.since(1, 997).samples.len(), 2);
+    }
+
+    #[test]
+    fn a_new_term_or_a_silence_begins_another_contact() {
+        let history = History::new(0);
+        for (term, at_ms) in [(1, 100), (1, 180), (2, 400), (2, 480), (2, 9000)] {
+            history.contact(term, 3, at_ms);
+        }
+        let contacts = history.since(1, 5000).contacts;
+        let times = Vec::from_iter(contacts.iter().map(|it| (it.from_ms, it.until_ms)));
+        assert_eq!(times, [(100, 180), (400, 480), (9000, 9000)]);
+
+        for term in 3..65 {
+            history.contact(term, 3, 10_000);
+        }
+        assert_eq!(history.since(1, 0).contacts_since_ms, Some(180));
     }
 }

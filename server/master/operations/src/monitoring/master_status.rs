@@ -103,13 +103,13 @@ impl MasterStatus {
         let help = "1 for each setting of the cluster on which masters disagree";
         registry.register("trireme_setting_differs", help, differing_settings.clone());
 
-        let history = Arc::new(History::default());
+        let history = Arc::new(History::new(sampler::now_ms()));
         tokio::spawn(sampler::run(
             Arc::downgrade(&node),
             Arc::downgrade(&requests),
             Arc::downgrade(&history),
         ));
-        tokio::spawn(sampler::follow(node.status(), Arc::downgrade(&history)));
+        tokio::spawn(sampler::record_contacts(Arc::downgrade(&node), Arc::downgrade(&history)));
 
         Arc::new(Self {
             node,

@@ -12,6 +12,8 @@ mod master_status;
 mod memory_pools;
 mod memory_share;
 pub mod other_clusters;
+pub mod outage;
+pub mod quorum_periods;
 pub mod report;
 mod sampler;
 mod store;

@@ -1,19 +1,22 @@
-//! The sampler: takes a sample of the metrics each second, and records changes of leader.
+//! The sampler: takes a sample of the metrics each second, and records contact with a quorum.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use raft_node::Node;
-use raft_state::store::{Store, StoreStatus};
-use tokio::sync::watch;
+use raft_state::store::Store;
 use trireme_metrics::process;
 
-use super::history::{History, LeaderChange, Sample};
+use super::history::{History, Sample};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How often the contact with a quorum is read: more often than a heartbeat renews it.
+const CONTACT_INTERVAL: Duration = Duration::from_millis(50);
+/// The time of one contact, computed twice from its age, differs by no more than this.
+const ROUNDING: Duration = Duration::from_millis(5);
 
-fn now_ms() -> i64 {
+pub(super) fn now_ms() -> i64 {
     trireme_process::clock::now_us() / 1000
 }
 
@@ -41,19 +44,25 @@ pub(super) async fn run(
     }
 }
 
-/// Records changes of leader for as long as the member and the history exist.
-pub(super) async fn follow(mut status: watch::Receiver<StoreStatus>, history: Weak<History>) {
+/// Records the contact with a quorum for as long as the member and the history exist.
+pub(super) async fn record_contacts(node: Weak<Node>, history: Weak<History>) {
+    let mut latest: Option<Instant> = None;
     loop {
-        let change = {
-            let status = status.borrow_and_update();
-            LeaderChange { at_ms: now_ms(), term: status.term, leader: status.leader.unwrap_or(0) }
-        };
-        match history.upgrade() {
-            Some(history) => history.change(change),
-            None => return,
+        tokio::time::sleep(CONTACT_INTERVAL).await;
+        let (Some(node), Some(history)) = (node.upgrade(), history.upgrade()) else { return };
+        // Read first, so that a pause of this thread cannot make an old contact look new.
+        let now = Instant::now();
+        let Some(at) = node.quorum_silence().and_then(|age| now.checked_sub(age)) else { continue };
+        if latest.is_some_and(|latest| at <= latest + ROUNDING) {
+            continue;
         }
-        if status.changed().await.is_err() {
-            return;
+        latest = Some(at);
+
+        let status = node.status();
+        let status = status.borrow();
+        if let Some(leader) = status.leader {
+            let age_ms = i64::try_from(at.elapsed().as_millis()).unwrap_or_default();
+            history.contact(status.term, leader, now_ms() - age_ms);
         }
     }
 }

@@ -6,6 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterReport, MemberReport};
+use super::outage::Outage;
+use super::quorum_periods;
 use super::report::MasterReport;
 
 /// The cluster as a whole.
@@ -38,7 +40,7 @@ pub enum MemberState {
 }
 
 impl ClusterReport {
-    /// Adds the summary, and each member's state and lag.
+    /// Adds the summary, the outage, the periods, and each member's state and lag.
     #[must_use]
     pub fn summarized(mut self) -> Self {
         let reports = || self.members.iter().filter_map(|member| member.report.as_ref());
@@ -67,6 +69,9 @@ impl ClusterReport {
                 member.lag = Some(0);
             }
         }
+
+        self.outage = Outage::of(&self).as_ref().map(Outage::report);
+        self.periods = quorum_periods::of(&self.members);
         self
     }
 

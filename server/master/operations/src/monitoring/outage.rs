@@ -1,76 +1,22 @@
 //! The diagnosis of a cluster without a leader: which masters run, which lack their data, which has
 //! the latest log, and the safe next step.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
-use api_json::Value;
-use api_kube::{Client, Error, Options};
-use futures::FutureExt;
-use futures::future::select_ok;
-use tokio::time::{Instant, timeout_at};
-use trireme_install::Installation;
-use trireme_operations::monitoring::cluster::{self, ClusterReport, MemberReport};
+use serde::{Deserialize, Serialize};
 
-/// A master answers within this time, of which it waits 1.5 s for silent ones.
-const REPORT_WAIT: Duration = Duration::from_millis(1900);
+use super::cluster::{ClusterReport, MemberReport};
 
-/// Gets the cluster report, which needs no quorum. A master that sees no leader may be cut off, so
-/// this also waits for the other addresses.
-pub(crate) async fn fetch_report(access: &Options) -> Result<Value, Error> {
-    let mut endpoints = access.endpoints.clone();
-    // Only a leader holds the virtual address.
-    if let Ok(Some(own)) = Installation::read()
-        && own.is_master
-        && own.virtual_api().is_some_and(|address| endpoints.contains(&address.to_string()))
-    {
-        endpoints.push(own.api().to_string());
-    }
-    if endpoints.is_empty() {
-        return Err(Error::Broken("no API server is configured".to_owned()));
-    }
-
-    let ask = async |endpoint| {
-        Client::new(Options { endpoints: vec![endpoint], ..access.clone() })?
-            .get(cluster::PATH)
-            .await
-    };
-    let deadline = Instant::now() + REPORT_WAIT;
-    let (mut best, mut pending) =
-        select_ok(endpoints.into_iter().map(|endpoint| ask(endpoint).boxed_local())).await?;
-    while !rank(&best).has_leader
-        && !pending.is_empty()
-        && let Ok(Ok((report, rest))) = timeout_at(deadline, select_ok(pending)).await
-    {
-        best = std::cmp::max_by_key(report, best, rank);
-        pending = rest;
-    }
-    Ok(best)
-}
-
-/// How much a report shows. A leader counts more than any number of running masters.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ReportRank {
-    has_leader: bool,
-    running: usize,
-}
-
-fn rank(report: &Value) -> ReportRank {
-    let cluster: ClusterReport = api_json::from_value(report.clone()).unwrap_or_default();
-    ReportRank {
-        has_leader: Outage::of(&cluster).is_none(),
-        running: cluster.members.iter().filter(|member| member.report.is_some()).count(),
-    }
-}
-
+/// Whether a member can take part in a quorum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum MemberState {
+pub enum Presence {
     Running,
     NoData,
     Silent,
 }
 
-impl MemberState {
-    pub(crate) fn of(member: &MemberReport) -> Self {
+impl Presence {
+    pub fn of(member: &MemberReport) -> Self {
         match member.report {
             Some(_) => Self::Running,
             None if member.lacks_data => Self::NoData,
@@ -78,7 +24,7 @@ impl MemberState {
         }
     }
 
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Running => "running",
             Self::NoData => "no-data",
@@ -87,15 +33,27 @@ impl MemberState {
     }
 }
 
+/// An [`Outage`] in words, for clients that do not link this crate.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct OutageReport {
+    /// Whether too few voters run for an election.
+    pub lacks_quorum: bool,
+    pub summary: String,
+    pub next_step: String,
+    /// [`Outage::describe`], by the member's id.
+    pub notes: BTreeMap<u64, String>,
+}
+
 /// A cluster in which no reachable master leads.
-pub(crate) struct Outage<'a> {
-    pub(crate) members: &'a [MemberReport],
+pub struct Outage<'a> {
+    pub members: &'a [MemberReport],
 }
 
 impl<'a> Outage<'a> {
     /// `None` if a master leads. If the leader's API port is closed, its followers' reports show
     /// that it leads.
-    pub(crate) fn of(cluster: &'a ClusterReport) -> Option<Self> {
+    pub fn of(cluster: &'a ClusterReport) -> Option<Self> {
         let has_leader = cluster
             .members
             .iter()
@@ -105,7 +63,7 @@ impl<'a> Outage<'a> {
     }
 
     /// The running member with the latest log.
-    pub(crate) fn latest(&self) -> Option<&'a MemberReport> {
+    pub fn latest(&self) -> Option<&'a MemberReport> {
         let running =
             self.members.iter().filter_map(|member| Some((member, member.report.as_ref()?)));
         let latest = running
@@ -115,7 +73,7 @@ impl<'a> Outage<'a> {
     }
 
     /// What is known of a member, as the rest of a sentence that begins with its name.
-    pub(crate) fn describe(&self, member: &MemberReport) -> String {
+    pub fn describe(&self, member: &MemberReport) -> String {
         let why = member.error.as_deref().unwrap_or_default();
         let Some(report) = &member.report else {
             return if member.lacks_data {
@@ -130,11 +88,11 @@ impl<'a> Outage<'a> {
         format!("has data up to entry {} of term {}{rank}", report.last_index, report.last_term)
     }
 
-    pub(crate) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         if self.members.is_empty() {
             return "the master that was asked has no data, and knows no members".to_owned();
         }
-        let running = self.voters(MemberState::Running).count();
+        let running = self.voters(Presence::Running).count();
         format!(
             "no master leads: {running} of {} voters run with their data, and {} are needed",
             self.size(),
@@ -143,7 +101,7 @@ impl<'a> Outage<'a> {
     }
 
     /// The next step that cannot lose data, and the last resort that can.
-    pub(crate) fn next_step(&self) -> String {
+    pub fn next_step(&self) -> String {
         const RECOVERY: &str = "docs/operate/lost-quorum.md";
         let names = |state| {
             self.voters(state).map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ")
@@ -152,18 +110,16 @@ impl<'a> Outage<'a> {
             return "ask another master, with --server".to_owned();
         }
 
-        if self.voters(MemberState::Running).count() >= self.quorum() {
-            let ports: Vec<&str> = self
-                .voters(MemberState::Running)
-                .map(|member| member.peer_address.as_str())
-                .collect();
+        if !self.lacks_quorum() {
+            let ports: Vec<&str> =
+                self.voters(Presence::Running).map(|member| member.peer_address.as_str()).collect();
             return format!(
                 "if they have just started, ask again. Otherwise open {} between them, and read their logs",
                 ports.join(", ")
             );
         }
 
-        let silent = names(MemberState::Silent);
+        let silent = names(Presence::Silent);
         if !silent.is_empty() {
             return format!(
                 "start or reconnect {silent}, which may have later data. Only if that is impossible, see {RECOVERY}"
@@ -181,12 +137,25 @@ impl<'a> Outage<'a> {
         };
         format!(
             "if the disks of {} are only unmounted, stop those masters, mount the disks, and start them. Otherwise {otherwise}",
-            names(MemberState::NoData)
+            names(Presence::NoData)
         )
     }
 
-    fn voters(&self, state: MemberState) -> impl Iterator<Item = &MemberReport> {
-        self.members.iter().filter(move |member| member.voter && MemberState::of(member) == state)
+    pub(super) fn report(&self) -> OutageReport {
+        OutageReport {
+            lacks_quorum: self.lacks_quorum(),
+            summary: self.summary(),
+            next_step: self.next_step(),
+            notes: self.members.iter().map(|member| (member.id, self.describe(member))).collect(),
+        }
+    }
+
+    fn lacks_quorum(&self) -> bool {
+        self.voters(Presence::Running).count() < self.quorum()
+    }
+
+    fn voters(&self, state: Presence) -> impl Iterator<Item = &MemberReport> {
+        self.members.iter().filter(move |member| member.voter && Presence::of(member) == state)
     }
 
     fn size(&self) -> usize {
@@ -200,9 +169,8 @@ impl<'a> Outage<'a> {
 
 #[cfg(test)]
 mod tests {
-    use trireme_operations::monitoring::report::MasterReport;
-
     use super::*;
+    use crate::monitoring::report::MasterReport;
 
     /// Each word is a voter: `silent`, `empty`, or the term and the index of its last entry.
     fn cluster(words: &str) -> ClusterReport {
@@ -240,5 +208,14 @@ mod tests {
             let step = Outage::of(&cluster(members)).unwrap().next_step();
             assert!(step.contains(expected) && !step.contains("remove"), "{members}: {step}");
         }
+    }
+
+    #[test]
+    fn the_report_tells_an_election_from_a_lost_quorum() {
+        let outage = |members| cluster(members).summarized().outage.unwrap();
+        assert!(!outage("1/9 1/9 silent").lacks_quorum);
+        let lost = outage("1/9 empty silent");
+        assert!(lost.lacks_quorum && lost.next_step.starts_with("start or reconnect m3"));
+        assert!(lost.notes[&1].starts_with("has data up to entry 9"));
     }
 }
