@@ -152,6 +152,25 @@ class Kubectl(Case):
             nodes.kubectl("exec", "logs", "--", "touch", "/go")
             self.assertEqual([int(line) for line in log.read().split()], [*range(1, 5001), 1])
 
+    def test_the_web_page_shows_a_log_also_from_before_a_restart(self) -> None:
+        if not shutil.which("chromium"):
+            self.skipTest("chromium is not installed")
+        script = f"if [ -e /v/ran ]; then echo second run; {IDLE}; else touch /v/ran; echo first run; exit 1; fi"
+        self.start("twice", container(script, volumeMounts=[mount("v")]), volumes=[{"name": "v", "emptyDir": {}}],
+                   until=lambda found: first(found)["restartCount"] == 1 and holds(found))
+        nodes.define("page", "lan", "kubectl", "proxy", "--port=8001")
+        self.addCleanup(nodes.kill, "page")
+
+        def shows(query: str, log: str) -> bool:
+            options = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--virtual-time-budget=3000"]
+            address = f"http://127.0.0.1:8001/ui/#/o/core/v1/pods/default/twice{query}"
+            command = nodes.inside("lan", "chromium", *options, f"--user-data-dir={nodes.folder}/browser", "--dump-dom", address)
+            page = subprocess.run(command, env=nodes.variables, capture_output=True, text=True, timeout=120).stdout
+            return re.findall(r'<pre class="log"[^>]*>([^<]*)', page) == [log]
+
+        wait_for("the log", lambda: shows("", "second run\n"))
+        wait_for("the log before the restart", lambda: shows("?previous=true", "first run\n"))
+
     def test_a_collector_finds_a_log_by_its_link(self):
         found = self.start("linked", container(f"echo hello; {IDLE}"))
         link = f"/var/log/containers/linked_default_c-{first(found)['containerID'].split('//')[1]}.log"

@@ -1,5 +1,11 @@
-// Requests to the master that serves this page, and watches that go on through failovers.
+// Requests to the master that serves this page, and signing in.
 
+// A browser opens six connections to `kubectl proxy`, for all its tabs. This leaves half of them.
+const REQUESTS_MAX = 3;
+// A request is given up after this silence, so that the next one may reach another master.
+const SILENCE_MS = 10000;
+
+// `code` is the HTTP status, or 0 without an answer.
 export class ApiError extends Error {
   constructor(code, message) { super(message); this.code = code; }
 }
@@ -7,31 +13,61 @@ export class ApiError extends Error {
 // Kept in the tab, and gone with it.
 const token = () => sessionStorage.getItem("token");
 
-async function request(path, options = {}, bearer = token()) {
-  const headers = bearer ? { ...options.headers, authorization: `Bearer ${bearer}` } : options.headers;
-  const answer = await fetch(path, { cache: "no-store", ...options, headers });
-  if (answer.ok) return answer;
-  if (answer.status === 401 && bearer === token()) signOut();
-  let message = answer.statusText;
-  try { message = (await answer.json()).message || message; } catch { /* no Status: the status line must do */ }
-  if (answer.status === 403) {
-    message = `You may not see this: ${message}. Try another namespace, or ask an administrator for a role.`;
+let running = 0;
+const queue = [];
+
+async function inTurn(work) {
+  if (running < REQUESTS_MAX) running++;
+  else await new Promise((proceed) => queue.push(proceed));
+  try {
+    return await work();
+  } finally {
+    if (queue.length) queue.shift()();
+    else running--;
   }
+}
+
+async function exchange(path, { signal, ...options }) {
+  const silence = new AbortController();
+  let timer;
+  const expectMore = () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => silence.abort(), SILENCE_MS);
+  };
+  try {
+    expectMore();
+    const answer = await fetch(path, { cache: "no-store", ...options, signal: AbortSignal.any([silence.signal, signal].filter(Boolean)) });
+    const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+    let text = "";
+    for (let chunk = await reader.read(); !chunk.done; chunk = await reader.read()) {
+      expectMore();
+      text += chunk.value;
+    }
+    return { answer, text };
+  } catch {
+    throw new ApiError(0, "The master does not answer.");
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+async function request(path, options, bearer = token()) {
+  const headers = bearer ? { ...options.headers, authorization: `Bearer ${bearer}` } : options.headers;
+  const { answer, text } = await inTurn(() => exchange(path, { ...options, headers }));
+  if (answer.ok) return text;
+  if (answer.status === 401 && bearer === token()) signOut(bearer ? "The token has expired or was revoked." : "");
+  let message = text.trim().slice(0, 300) || `${answer.status} ${answer.statusText}`;
+  try { message = JSON.parse(text).message || message; } catch { /* no Status: the text must do */ }
   throw new ApiError(answer.status, message);
 }
 
-export async function get(path, accept = "application/json", signal = undefined) {
-  const body = await (await request(path, { headers: { accept }, signal })).json();
-  // An abort does not fail a body that has arrived, and its view would draw over the next one.
-  signal?.throwIfAborted();
-  return body;
-}
+export const getText = (path, accept, signal) => request(path, { headers: { accept }, signal });
 
-export const getText = async (path, signal) => (await request(path, { signal })).text();
+export const get = async (path, accept = "application/json", signal = undefined) => JSON.parse(await getText(path, accept, signal));
 
-export async function post(path, body, bearer = token()) {
+async function post(path, body, bearer = token()) {
   const headers = { "content-type": "application/json" };
-  return (await request(path, { method: "POST", headers, body: JSON.stringify(body) }, bearer)).json();
+  return JSON.parse(await request(path, { method: "POST", headers, body: JSON.stringify(body) }, bearer));
 }
 
 // Who the cluster takes the browser for.
@@ -40,62 +76,29 @@ export async function whoami(bearer = token()) {
   return (await post("/apis/authentication.k8s.io/v1/selfsubjectreviews", review, bearer)).status.userInfo;
 }
 
+export async function isAllowed(resourceAttributes) {
+  const review = { apiVersion: "authorization.k8s.io/v1", kind: "SelfSubjectAccessReview", spec: { resourceAttributes } };
+  return (await post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review)).status.allowed;
+}
+
+// Resources: { group, version, plural }.
+export function pathOf({ group, version, plural }, namespace, name) {
+  const parts = [...(group ? ["apis", group] : ["api"]), version, ...(namespace ? ["namespaces", namespace] : []), plural, ...(name ? [name] : [])];
+  return `/${parts.map(encodeURIComponent).join("/")}`;
+}
+
 export const signedIn = () => token() !== null;
 
 export async function signIn(bearer) {
+  // A header cannot carry other characters.
+  if (!/^[!-~]+$/.test(bearer)) throw new ApiError(0, "This is not a token: it has spaces, or characters outside ASCII.");
   await whoami(bearer);
   sessionStorage.setItem("token", bearer);
 }
 
-export function signOut() {
+// Goes to the sign-in page, which shows `reason`, and returns to this place.
+export function signOut(reason) {
   sessionStorage.removeItem("token");
-  sessionStorage.removeItem("namespace");
-  location.assign("/ui/");
-}
-
-export const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io";
-export const pause = (ms) => new Promise((done) => setTimeout(done, ms));
-
-async function* lines(body) {
-  const reader = body.pipeThrough(new TextDecoderStream()).getReader();
-  let rest = "";
-  for (;;) {
-    const { value, done } = await reader.read();
-    if (done) return;
-    const parts = (rest + value).split("\n");
-    rest = parts.pop();
-    yield* parts.filter(Boolean);
-  }
-}
-
-// Lists, then watches, and does both again whenever the stream ends or breaks, until `signal` aborts.
-// `told.list(list)`, `told.event(type, object)`, `told.trouble(message or null)`.
-export async function follow(path, query, told, signal, table = false) {
-  const accept = table ? TABLE : "application/json";
-  const url = (more) => `${path}?${new URLSearchParams({ ...query, ...more })}`;
-  while (!signal.aborted) {
-    try {
-      const list = await get(url({ limit: "1000", pretty: "false" }), accept, signal);
-      told.trouble(null);
-      told.list(list);
-      let revision = list.metadata.resourceVersion;
-      for (let again = true; again && !signal.aborted;) {
-        again = false;
-        const more = { watch: "true", resourceVersion: revision, allowWatchBookmarks: "true" };
-        const answer = await request(url(more), { headers: { accept }, signal });
-        for await (const line of lines(answer.body)) {
-          const event = JSON.parse(line);
-          if (event.type === "ERROR") { again = false; break; }
-          again = true;
-          const object = event.object;
-          revision = object.metadata?.resourceVersion || revision;
-          if (event.type !== "BOOKMARK") told.event(event.type, object);
-        }
-      }
-    } catch (error) {
-      if (signal.aborted) return;
-      told.trouble(error.message);
-    }
-    await pause(400);
-  }
+  if (reason) sessionStorage.setItem("reason", reason);
+  location.replace(`/ui/${location.hash}`);
 }

@@ -6,14 +6,16 @@ import { signIn, signedIn } from "./api.js";
 if (signedIn()) location.replace(`/ui/index.html${location.hash}`);
 
 const form = document.getElementById("signin");
+const why = document.getElementById("why");
+why.textContent = sessionStorage.getItem("reason");
+sessionStorage.removeItem("reason");
 
 form.addEventListener("submit", async (event) => {
   event.preventDefault();
-  const why = document.getElementById("why");
   why.textContent = "";
   try {
     await signIn(document.getElementById("token").value.trim());
-    location.assign(`/ui/index.html${location.hash}`);
+    location.replace(`/ui/index.html${location.hash}`);
   } catch (error) {
     why.textContent = error.code === 401 ? "The cluster does not know this token, or it has expired." : error.message;
   }

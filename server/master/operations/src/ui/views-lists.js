@@ -1,8 +1,18 @@
 // Lists of objects, live: what `kubectl get` would print, from the same Tables.
 
-import { follow, get } from "./api.js";
-import { badge, h } from "./dom.js";
-import { currentNamespace, namespaceField } from "./namespace.js";
+import { get, pathOf } from "./api.js";
+import { badge, card, emptyNote, h, rowLink, table } from "./dom.js";
+import { keyOf } from "./follow.js";
+import { currentNamespace, namespaceField, requireNamespace } from "./namespace.js";
+import { hrefOf, kindOf } from "./place.js";
+
+// More rows would make each refresh slow. The filter searches all.
+export const ROWS_MAX = 500;
+// A row that has changed is highlighted for this long.
+export const HIGHLIGHT_MS = 2200;
+const DISCOVERY = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
+// Kinds change rarely.
+const DISCOVERY_PAUSE_MS = 10000;
 
 const TONES = {
   Running: "good", Ready: "good", Active: "good", Bound: "good", Complete: "good", Completed: "", Succeeded: "", Normal: "", True: "good",
@@ -21,71 +31,30 @@ function cell(column, value) {
   const ready = /^(\d+)\/(\d+)$/.exec(text);
   if (name === "ready" && ready) {
     const [have, want] = [Number(ready[1]), Number(ready[2])];
-    const width = want ? Math.min(100, (100 * have) / want) : 100;
-    const bar = h("i", {});
-    bar.style.width = `${width}%`;
-    return [h("span", { class: `meter ${have < want ? "part" : ""}` }, bar), text];
+    return [h("progress", { class: `meter ${have < want ? "part" : ""}`, value: want ? have : 1, max: want || 1, "aria-hidden": "true" }), text];
   }
   return text;
 }
 
-export const pathOf = (r, namespace, name) =>
-  `${r.group ? `/apis/${r.group}` : "/api"}/${r.version}${namespace ? `/namespaces/${encodeURIComponent(namespace)}` : ""}/${r.plural}${name ? `/${encodeURIComponent(name)}` : ""}`;
-
-export const hrefOf = (r, metadata) =>
-  `#/o/${[r.group || "core", r.version, r.plural, metadata.namespace || "-", metadata.name].map(encodeURIComponent).join("/")}`;
-
-// One live list in a card. Resources: { group, version, plural, title }.
-export function list(resource, { namespace = "", query = {}, signal, filter = () => "", sort, limit = 500, hideEmpty = false }) {
-  const card = h("section", { class: "card flush" });
-  const rows = new Map();
-  let columns = [], trouble = null, more = 0, drawn = 0, listed = false;
-  const key = (row) => `${row.object.metadata.namespace || ""}/${row.object.metadata.name}`;
-  const draw = () => {
-    drawn = 0;
-    const wanted = filter().toLowerCase();
-    let shown = [...rows.values()].filter((row) => !wanted || `${key(row)} ${row.cells.join(" ")}`.toLowerCase().includes(wanted));
-    if (sort) shown.sort(sort);
-    const cut = shown.length - limit;
-    shown = shown.slice(0, limit);
-    const visible = columns.map((column, i) => ({ ...column, i })).filter((column) => !column.priority);
-    const withNamespace = !namespace && [...rows.values()].some((row) => row.object.metadata.namespace);
-    const head = h("tr", {}, withNamespace ? h("th", { scope: "col" }, "Namespace") : "", visible.map((column) => h("th", { scope: "col" }, column.name)));
-    const body = shown.map((row) => {
-      const metadata = row.object.metadata;
-      const element = h("tr", { tabindex: "0", "data-href": hrefOf(resource, metadata), "data-key": key(row) },
-        withNamespace ? h("td", { class: "quiet" }, metadata.namespace || "") : "",
-        visible.map((column) => h("td", { class: column.name === "Name" ? "name" : null }, cell(column, row.cells[column.i]))));
-      if (row.changed) element.classList.add("changed");
-      row.changed = false;
-      return element;
-    });
-    const focused = card.contains(document.activeElement) ? document.activeElement.dataset.key : null;
-    const title = h("h2", {}, resource.title, " ", h("span", { class: "quiet" }, listed ? String(rows.size + more) : ""));
-    card.replaceChildren(title,
-      trouble ? h("div", { class: "note" }, trouble) : "",
-      shown.length ? h("table", {}, h("thead", {}, head), h("tbody", {}, body)) : h("p", { class: "empty" }, listed ? "There are none." : "…"),
-      cut + more > 0 ? h("p", { class: "empty" }, `${cut + more} more: narrow it down by namespace or filter.`) : "");
-    card.hidden = hideEmpty && listed && rows.size === 0;
-    if (focused) card.querySelector(`[data-key="${CSS.escape(focused)}"]`)?.focus();
-  };
-  const soon = () => { drawn ||= setTimeout(draw, 60); };
-  const take = (object, changed) => {
-    if (object.columnDefinitions?.length) columns = object.columnDefinitions;
-    for (const row of object.rows || []) { row.changed = changed; rows.set(key(row), row); }
-  };
-  follow(pathOf(resource, namespace), query, {
-    list(object) { rows.clear(); take(object, false); more = object.metadata.remainingItemCount || 0; listed = true; draw(); },
-    event(type, object) {
-      if (type === "DELETED") for (const row of object.rows || []) rows.delete(key(row));
-      else take(object, true);
-      soon();
-    },
-    trouble(message) { trouble = message; soon(); },
-  }, signal, true);
-  draw();
-  card.redraw = draw;
-  return card;
+// A list in a card. Resources: { group, version, plural, title }.
+export function listCard(resource, source, { showsNamespace = false, filter = "", limit = ROWS_MAX } = {}) {
+  const { columns = [], rows = [] } = source.value ?? {};
+  const wanted = filter.trim().toLowerCase();
+  const matches = ({ cells, object: { metadata } }) => `${metadata.namespace ?? ""}/${metadata.name} ${cells.join(" ")}`.toLowerCase().includes(wanted);
+  const found = wanted ? rows.filter(matches) : rows;
+  const addressOf = (row) => hrefOf(resource, row.object.metadata);
+  const shown = columns.flatMap((column, i) => {
+    if (column.priority) return [];
+    if (column.name === "Name") return { title: column.name, class: "name", cell: (row) => rowLink(addressOf(row), String(row.cells[i])) };
+    return { title: column.name, cell: (row) => cell(column, row.cells[i]) };
+  });
+  if (showsNamespace) shown.unshift({ title: "Namespace", class: "quiet", cell: (row) => row.object.metadata.namespace });
+  const attributesOf = (row) => ({ "data-key": keyOf(row), "data-href": addressOf(row), class: Date.now() - row.changedAt < HIGHLIGHT_MS && "changed" });
+  const total = source.value ? `${wanted ? `${found.length} of ` : ""}${rows.length}${source.isLoaded ? "" : " so far"}` : "";
+  return card(null, { class: "card flush", "data-key": kindOf(resource) },
+    h("h2", {}, resource.title, " ", h("span", { class: "quiet" }, total)),
+    found.length ? table(shown, found.slice(0, limit), attributesOf) : emptyNote(source.isCurrent, rows.length ? "None matches the filter." : "There are none."),
+    found.length > limit && h("p", { class: "empty", "data-key": "more" }, `${found.length - limit} more are not shown.`));
 }
 
 const CORE = (plural, title) => ({ group: "", version: "v1", plural, title });
@@ -95,62 +64,60 @@ const BATCH = (plural, title) => ({ group: "batch", version: "v1", plural, title
 export const PODS = CORE("pods", "Pods");
 export const EVENTS = CORE("events", "Events");
 
-// A page of lists with a filter and a choice of namespace.
-export async function page(main, signal, { title, resources, namespaced, hideEmpty }) {
-  const filter = h("input", { type: "search", placeholder: "Filter  ( / )", "aria-label": "Filter", id: "filter" });
-  let namespace = namespaced ? await currentNamespace() : "";
-  if (signal.aborted) return;
-  const place = h("div", {});
-  let cards = [], inner = new AbortController();
-  signal.addEventListener("abort", () => inner.abort());
-  const fill = () => {
-    inner.abort();
-    inner = new AbortController();
-    cards = resources.map((resource) => list(resource, {
-      namespace: resource.cluster ? "" : namespace, signal: inner.signal, filter: () => filter.value, hideEmpty,
-    }));
-    place.replaceChildren(...cards);
+// A screen of lists with a filter and a choice of namespace. Of several lists, the empty ones are left out.
+function lists(screen, title, resources, choice = null) {
+  const filter = screen.place.params.get("filter") ?? "";
+  const isNamespaced = resources.some((resource) => !resource.cluster);
+  const namespace = isNamespaced ? currentNamespace(screen) : "";
+  const cards = () => {
+    requireNamespace(screen, namespace);
+    const all = resources.map((resource) => [resource, screen.sources.list(pathOf(resource, namespace))]);
+    const shown = all.filter(([, source]) => all.length === 1 || source.value?.rows.length);
+    if (all.length && !shown.length) return card(null, { class: "card flush" }, emptyNote(all.every(([, source]) => source.isCurrent), "There are none."));
+    return shown.map(([resource, source]) => listCard(resource, source, { showsNamespace: isNamespaced && !namespace, filter }));
   };
-  filter.addEventListener("input", () => cards.forEach((card) => card.redraw()));
-  const choice = namespaced ? namespaceField(namespace, signal, (next) => { namespace = next; fill(); }) : "";
-  main.replaceChildren(h("h1", {}, title), h("div", { class: "tools" }, filter, choice), place);
-  fill();
+  return [h("h1", {}, title),
+    h("div", { class: "tools", "data-key": "tools" }, choice,
+      h("input", { type: "search", placeholder: "Filter  ( / )", "aria-label": "Filter", id: "filter", name: "filter", value: filter, autocomplete: "off" }),
+      isNamespaced && namespaceField(screen, namespace ?? "")),
+    namespace !== null && h("div", { "data-key": "lists" }, cards())];
 }
 
-export const nodes = (main, signal) => page(main, signal, { title: "Nodes", resources: [{ ...CORE("nodes", "Nodes"), cluster: true }] });
+export const nodes = (screen) => lists(screen, "Nodes", [{ ...CORE("nodes", "Nodes"), cluster: true }]);
 
-export const workloads = (main, signal) => page(main, signal, {
-  title: "Workloads", namespaced: true, hideEmpty: true,
-  resources: [APPS("deployments", "Deployments"), APPS("statefulsets", "Stateful sets"), APPS("daemonsets", "Daemon sets"),
-    BATCH("jobs", "Jobs"), BATCH("cronjobs", "Cron jobs"), APPS("replicasets", "Replica sets")],
-});
+export const workloads = (screen) => lists(screen, "Workloads", [APPS("deployments", "Deployments"), APPS("statefulsets", "Stateful sets"),
+  APPS("daemonsets", "Daemon sets"), BATCH("jobs", "Jobs"), BATCH("cronjobs", "Cron jobs"), APPS("replicasets", "Replica sets")]);
 
-export const pods = (main, signal) => page(main, signal, { title: "Pods", namespaced: true, resources: [PODS] });
+export const pods = (screen) => lists(screen, "Pods", [PODS]);
 
-// Every resource that the API serves.
-export async function resources(signal) {
-  const found = [];
-  const take = (group, version, list) => {
-    for (const one of list.resources || []) {
-      if (one.name.includes("/") || !one.verbs.includes("list")) continue;
-      found.push({ group, version, plural: one.name, title: one.kind, cluster: !one.namespaced });
+// Every resource that can be listed, in the most preferred version that has it, and the API versions that do not answer.
+async function discover(source) {
+  const answers = await Promise.all(["/api", "/apis"].map((path) => get(path, DISCOVERY, source.signal)));
+  const found = new Map(), unavailable = [];
+  for (const { metadata: { name: group = "" } = {}, versions = [] } of answers.flatMap((answer) => answer.items)) {
+    for (const { version, freshness, resources = [] } of versions) {
+      if (freshness === "Stale") unavailable.push(`${version}.${group}`);
+      for (const { resource: plural, responseKind, scope, verbs, subresources = [] } of resources) {
+        const hasScale = subresources.some(({ subresource }) => subresource === "scale");
+        const one = { group, version, plural, title: responseKind?.kind ?? plural, cluster: scope === "Cluster", hasScale };
+        if (verbs?.includes("list") && !found.has(kindOf(one))) found.set(kindOf(one), one);
+      }
     }
-  };
-  take("", "v1", await get("/api/v1", undefined, signal));
-  const groups = (await get("/apis", undefined, signal)).groups;
-  await Promise.all(groups.map(async (group) => {
-    const { version } = group.preferredVersion;
-    take(group.name, version, await get(`/apis/${group.name}/${version}`, undefined, signal));
-  }));
-  return found.sort((a, b) => a.title.localeCompare(b.title) || a.group.localeCompare(b.group));
+  }
+  return { resources: [...found.values()].sort((a, b) => a.title.localeCompare(b.title) || a.group.localeCompare(b.group)), unavailable };
 }
 
-export async function objects(main, signal, [wanted]) {
-  const all = await resources(signal);
-  const id = (r) => `${r.plural}.${r.group || "core"}`;
-  const chosen = all.find((r) => id(r) === wanted) || all.find((r) => r.plural === "configmaps") || all[0];
-  const choice = h("select", { "aria-label": "Kind" }, all.map((r) => h("option", { value: id(r), selected: r === chosen }, r.group ? `${r.title} (${r.group})` : r.title)));
-  choice.addEventListener("change", () => { location.hash = `#/objects/${choice.value}`; });
-  await page(main, signal, { title: "Objects", namespaced: !chosen.cluster, resources: [chosen] });
-  if (!signal.aborted) main.querySelector(".tools")?.prepend(choice);
+export const discovery = ({ sources }) => sources.follow("discovery", discover, { pauseMs: DISCOVERY_PAUSE_MS });
+
+export function objects(screen) {
+  const source = discovery(screen);
+  const { resources = [], unavailable = [] } = source.value ?? {};
+  const wanted = screen.place.params.get("kind") ?? "configmaps.core";
+  const chosen = resources.filter((r) => kindOf(r) === wanted);
+  const option = (r) => h("option", { value: kindOf(r), "data-key": kindOf(r), selected: r === chosen[0] }, r.group ? `${r.title} (${r.group})` : r.title);
+  const choice = h("select", { "aria-label": "Kind", id: "kind", name: "kind" }, !chosen.length && h("option", { value: wanted }, wanted), resources.map(option));
+  const [title, tools, cards] = lists(screen, "Objects", chosen, choice);
+  const missing = (name) => h("div", { class: "note" }, "The kinds of APIService ",
+    h("a", { href: hrefOf({ group: "apiregistration.k8s.io", version: "v1", plural: "apiservices" }, { name }) }, name), " are missing: it is not available.");
+  return [title, tools, unavailable.map(missing), source.isCurrent && !chosen.length && h("div", { class: "note" }, `The cluster serves no kind ${wanted}.`), cards];
 }

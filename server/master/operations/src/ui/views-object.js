@@ -1,11 +1,11 @@
 // One object: its YAML as it changes, its events, and of a pod what the scheduler said and how its containers are.
 
-import { follow, get, getText } from "./api.js";
-import { age, badge, clock, h } from "./dom.js";
-import { withoutValues } from "./secrets.js";
+import { get, getText, pathOf } from "./api.js";
+import { age, badge, card, checkbox, clock, emptyNote, h } from "./dom.js";
+import { TABLE, asList } from "./follow.js";
+import { hrefOf } from "./place.js";
 import { historyOf } from "./views-history.js";
-import { EVENTS, hrefOf, list, pathOf, PODS } from "./views-lists.js";
-import { render, toText } from "./yaml.js";
+import { EVENTS, HIGHLIGHT_MS, PODS, discovery, listCard } from "./views-lists.js";
 
 const toneOf = (status) => ({ True: "good", False: "bad", Unknown: "warn" })[status] || "";
 // Of these a False is the good news.
@@ -13,56 +13,55 @@ const INVERSE = /Pressure$|Unavailable$|^Failed$|Failure$/;
 
 // A log shows this many of its last lines, and at most this many bytes.
 const LOG_LINES = 500, LOG_BYTES = 1 << 20;
-const discovered = new Map();
+// The lists of pods and events show this many.
+const RELATED_MAX = 50;
+// Longer YAML is plain text: an element for each line would make each refresh slow.
+const MARKED_LINES_MAX = 2000;
+
+const isPod = (object) => object.kind === "Pod" && object.apiVersion === "v1";
+const isNotFound = (error) => error?.code === 404;
 
 // An owner reference names a kind. Discovery has its resource.
-function ownerLink({ apiVersion, kind, name }, namespace) {
-  const link = h("a", {}, `${kind} ${name}`);
-  const [, group = "", version] = /^(?:([a-z0-9][a-z0-9.-]*)\/)?([a-z0-9-]+)$/.exec(apiVersion) ?? [];
-  if (!version) return link;
-  if (!discovered.has(apiVersion)) discovered.set(apiVersion, get(`/${group ? "apis" : "api"}/${apiVersion}`));
-  discovered.get(apiVersion).then(({ resources }) => {
-    const found = resources.find((one) => one.kind === kind && !one.name.includes("/"));
-    if (found) link.href = hrefOf({ group, version, plural: found.name }, { namespace: found.namespaced && namespace, name });
-  }, () => discovered.delete(apiVersion));
-  return link;
+function ownerLink(screen, { apiVersion, kind, name }, namespace) {
+  const group = apiVersion.includes("/") ? apiVersion.split("/")[0] : "";
+  const found = discovery(screen).value?.resources.find((one) => one.group === group && one.title === kind);
+  return h("a", { href: found && hrefOf(found, { namespace: !found.cluster && namespace, name }) }, `${kind} ${name}`);
 }
 
-function logs(pod, signal) {
-  const names = [...pod.spec.containers, ...(pod.spec.initContainers || []), ...(pod.spec.ephemeralContainers || [])].map((one) => one.name);
-  const container = h("select", { "aria-label": "Container" }, names.map((name) => h("option", {}, name)));
-  const previous = h("input", { type: "checkbox" });
-  const text = h("pre", { class: "log", tabindex: "0" });
-  let latest = null;
-  const load = async () => {
-    const query = new URLSearchParams({ container: container.value, previous: previous.checked, tailLines: LOG_LINES, limitBytes: LOG_BYTES });
-    latest = query;
-    const log = await getText(`${pathOf(PODS, pod.metadata.namespace, pod.metadata.name)}/log?${query}`, signal).catch((error) => error.message);
-    if (latest !== query) return;
-    text.textContent = log || "The log is empty.";
-    text.scrollTop = text.scrollHeight;
-  };
-  if (pod.spec.nodeName) load();
-  return h("section", { class: "card" }, h("h2", {}, "Log"),
-    h("div", { class: "tools", onchange: load }, container, h("label", {}, previous, " Before the last restart"), h("button", { type: "button", onclick: load }, "Refresh")), text);
+// The log is read on request, and when the container changes, so that its lines do not move under the reader.
+function logs({ place: { params }, sources }, pod) {
+  const { metadata, spec, status = {} } = pod;
+  const names = [...spec.containers, ...(spec.initContainers || []), ...(spec.ephemeralContainers || [])].map((one) => one.name);
+  const container = names.includes(params.get("container")) ? params.get("container") : names[0], previous = params.get("previous") === "true";
+  const path = `${pathOf(PODS, metadata.namespace, metadata.name)}/log?${new URLSearchParams({ container, previous, tailLines: LOG_LINES, limitBytes: LOG_BYTES })}`;
+  const run = [status.containerStatuses, status.initContainerStatuses, status.ephemeralContainerStatuses].flat().find((one) => one?.name === container);
+  const key = JSON.stringify([path, metadata.uid, run?.restartCount, Object.keys(run?.state ?? {})]);
+  const source = spec.nodeName && sources.follow(key, ({ signal }) => getText(path, "*/*", signal), { pauseMs: Infinity, isOptional: true });
+  const text = !source ? "The pod has no node yet." : source.error?.message ?? (source.isLoaded ? source.value || "The log is empty." : "Not known yet.");
+  return card("Log", {},
+    h("div", { class: "tools" },
+      h("select", { "aria-label": "Container", name: "container" }, names.map((name) => h("option", { selected: name === container }, name))),
+      checkbox("previous", previous, "Before the last restart"), h("button", { type: "button", onclick: () => source?.refresh() }, "Refresh"),
+      source?.isLoaded && h("span", { class: "quiet" }, `Read at ${clock(source.readAt)}.`)),
+    h("pre", { class: "log", tabindex: "0", "data-read-at": source?.isLoaded && source.readAt }, text));
 }
 
-function facts(object) {
+function facts(screen, object) {
   const { metadata } = object;
   const labels = Object.entries(metadata.labels || {}).map(([key, value]) => [badge(`${key}=${value}`), " "]);
-  const owners = (metadata.ownerReferences || []).flatMap((owner) => [ownerLink(owner, metadata.namespace), " "]);
+  const owners = (metadata.ownerReferences || []).flatMap((owner) => [ownerLink(screen, owner, metadata.namespace), " "]);
   const node = (name) => name && h("a", { href: hrefOf({ version: "v1", plural: "nodes" }, { name }) }, name);
   const rows = [["Created", `${age(metadata.creationTimestamp)} ago`], ["Revision", metadata.resourceVersion], ["Labels", labels.length ? labels.flat() : null], ["Owner", owners.length ? owners : null]];
-  if (object.kind === "Pod") rows.push(["Phase", object.status?.phase], ["Node", node(object.spec.nodeName)], ["Address", object.status?.podIP]);
+  if (isPod(object)) rows.push(["Phase", object.status?.phase], ["Node", node(object.spec.nodeName)], ["Address", object.status?.podIP]);
   if (metadata.deletionTimestamp) rows.push(["Leaving since", clock(Date.parse(metadata.deletionTimestamp))]);
   return h("dl", { class: "facts" }, rows.filter(([, value]) => value).flatMap(([key, value]) => [h("dt", {}, key), h("dd", {}, value)]));
 }
 
 function conditions(object) {
-  const all = object.status?.conditions || [];
-  if (!all.length) return null;
+  const all = object.status?.conditions;
+  if (!Array.isArray(all) || !all.length) return null;
   const tone = (c) => (INVERSE.test(c.type) ? toneOf({ True: "False", False: "True" }[c.status]) : toneOf(c.status));
-  return h("section", { class: "card flush" }, h("h2", {}, "Conditions"), h("table", {}, h("tbody", {}, all.map((c) =>
+  return card("Conditions", { class: "card flush" }, h("table", {}, h("tbody", {}, all.map((c) =>
     h("tr", {}, h("td", { class: "name" }, c.type), h("td", {}, badge(c.status, tone(c))), h("td", {}, c.reason || ""), h("td", { class: "quiet" }, c.message || ""),
       h("td", { class: "num quiet" }, age(c.lastTransitionTime)))))));
 }
@@ -76,7 +75,7 @@ function scheduler(pod, events) {
     ? h("div", { class: "said good" }, `Placed on ${pod.spec.nodeName}.`)
     : h("div", { class: "said bad" }, condition?.message || "Not tried yet.");
   const reasons = !pod.spec.nodeName && condition?.message ? splitReasons(condition.message) : [];
-  return h("section", { class: "card" }, h("h2", {}, "What the scheduler said"), now,
+  return card("What the scheduler said", {}, now,
     reasons.length ? h("ul", {}, reasons.map((reason) => h("li", {}, reason))) : "",
     said.map((e) => h("p", { class: "quiet" }, `${age(e.lastTimestamp || e.eventTime)} ago: `, badge(e.reason, e.type === "Warning" ? "bad" : "good"), ` ${e.message}`, e.count > 1 ? ` (${e.count} times)` : "")));
 }
@@ -96,66 +95,82 @@ function containers(pod) {
     const tone = name === "running" ? (s.ready ? "good" : "warn") : name === "waiting" ? "warn" : detail.exitCode ? "bad" : "";
     return [badge(name, tone), " ", detail.reason || "", detail.message ? `: ${detail.message}` : ""];
   };
-  return h("section", { class: "card flush" }, h("h2", {}, "Containers"), h("table", {}, h("tbody", {}, specs.map((c) =>
+  return card("Containers", { class: "card flush" }, h("table", {}, h("tbody", {}, specs.map((c) =>
     h("tr", {}, h("td", { class: "name" }, c.name), h("td", {}, c.image), h("td", {}, state(statuses.get(c.name))),
       h("td", { class: "num" }, `${statuses.get(c.name)?.restartCount || 0} restarts`))))));
 }
 
-function podsOf(object, signal) {
-  const labels = object.spec?.selector?.matchLabels || (object.kind === "Service" ? object.spec?.selector : null);
-  if (!labels || object.kind === "Pod") return null;
-  const labelSelector = Object.entries(labels).map(([key, value]) => `${key}=${value}`).join(",");
-  return list(PODS, { namespace: object.metadata.namespace, query: { labelSelector }, signal, limit: 50 });
+// The selector of an object's pods, as the server writes it: in the Table of a built-in kind, or in its Scale.
+function selectorOf(screen, resource, { columns, rows: [{ cells, object }] }) {
+  const cell = ["", "apps", "batch"].includes(resource.group) && cells[columns.findIndex((column) => column.name === "Selector")];
+  if (cell) return cell === "<none>" ? null : cell;
+  if (!object.spec?.selector) return null;
+  if (!discovery(screen).value?.resources.some((one) => one.hasScale && one.group === resource.group && one.plural === resource.plural)) return null;
+  const path = `${pathOf(resource, object.metadata.namespace, object.metadata.name)}/scale`;
+  return screen.sources.follow(`${path} ${object.metadata.uid}`, ({ signal }) => get(path, undefined, signal), { expects: isNotFound }).value?.status?.selector;
 }
 
-export async function show(main, signal, [group, version, plural, namespace, name]) {
+// As kubectl, the page leaves out `metadata.managedFields`.
+function withoutManagedFields(yaml) {
+  const lines = yaml.split("\n");
+  const metadata = lines.indexOf("metadata:");
+  const start = lines.findIndex((line, i) => i > metadata && (line === "  managedFields:" || /^\S/.test(line)));
+  if (metadata < 0 || lines[start] !== "  managedFields:") return yaml;
+  return lines.toSpliced(start, lines.findIndex((line, i) => i > start && !/^  [- ] /.test(line)) - start).join("\n");
+}
+
+// The server's YAML, with the lines of the version before it.
+async function readYaml(path, { value: known, signal }) {
+  const text = withoutManagedFields(await getText(path, "application/yaml, application/json", signal));
+  return text === known?.text ? known : { text, earlierLines: known && new Set(known.text.split(/(?<=\n)/)), changedAt: Date.now() };
+}
+
+function yamlLines({ text, earlierLines, changedAt }) {
+  const lines = text.split(/(?<=\n)/);
+  if (lines.length > MARKED_LINES_MAX) return text;
+  return lines.map((line) => {
+    const [, indent = "", key = "", rest = line] = /^([ -]*)([\w./-]+)(:\s.*)$/s.exec(line) ?? [];
+    const isNew = earlierLines && Date.now() - changedAt < HIGHLIGHT_MS && !earlierLines.has(line);
+    return h("span", { class: isNew && "changed" }, indent, h("span", { class: "k" }, key), rest);
+  });
+}
+
+// A Secret's YAML is not asked for until the user wants to see it.
+function yamlCard({ sources, state, redraw }, path, uid, isSecret) {
+  const isShown = !isSecret || state.revealed === uid;
+  const source = isShown ? sources.follow(`${path} as YAML ${uid}`, (self) => readYaml(path, self), { expects: isNotFound }) : null;
+  const yaml = source?.value;
+  const onchange = ({ target }) => { state.revealed = target.checked ? uid : null; redraw(); };
+  return card(null, { class: "card flush", "data-key": "YAML" },
+    h("h2", {}, "YAML, live ", h("button", { type: "button", id: "copy", disabled: !yaml, onclick: () => navigator.clipboard?.writeText(yaml.text) }, "Copy"),
+      isSecret && h("label", {}, " ", h("input", { type: "checkbox", id: "reveal", checked: isShown, onchange }), " Show values")),
+    yaml ? h("pre", { class: "yaml", tabindex: "0", "aria-label": "The object as YAML" }, yamlLines(yaml)) : emptyNote(!isShown, "The values are hidden."));
+}
+
+export function show(screen) {
+  const { sources, state, place: { rest: [group, version, plural, named, name] } } = screen;
+  if (!name) return h("div", { class: "note" }, "This address names no object.");
   const resource = { group: group === "core" ? "" : group, version, plural };
-  const ns = namespace === "-" ? "" : namespace;
-  const found = await get(pathOf(resource, ns, name), undefined, signal);
-  const head = h("div", {}), detail = h("div", {}), yaml = h("section", { class: "card flush" }), events = [];
-  const copy = h("button", { type: "button" }, "Copy");
-  let object = null, gone = false, trouble = null;
-  const isSecret = found.kind === "Secret" && !resource.group;
-  const reveal = h("input", { type: "checkbox", id: "reveal", onchange: () => take(object) });
-  const visible = (version) => (version && isSecret && !reveal.checked ? withoutValues(version) : version);
-  const drawHead = () => head.replaceChildren(
-    h("h1", {}, name), h("p", { class: "lead" }, found.kind, ns ? ` in ${ns}` : "", " · ", h("a", { href: historyOf({ group: resource.group, resource: plural, namespace: ns, name }) }, "History"), gone ? [" ", badge("deleted", "bad")] : "", trouble ? [" ", badge(trouble, "bad")] : ""));
-  const drawDetail = () => detail.replaceChildren(h("div", { class: "grid" },
-    h("section", { class: "card" }, h("h2", {}, "About"), facts(object)),
-    found.kind === "Pod" ? scheduler(object, events) : "", found.kind === "Pod" ? containers(object) : "", conditions(object) || ""));
-  const take = (next) => {
-    const shown = structuredClone(next);
-    delete shown.metadata.managedFields;
-    // A list's items do not name their kind.
-    const whole = { apiVersion: found.apiVersion, kind: found.kind, ...shown };
-    yaml.replaceChildren(h("h2", {}, "YAML, live ", copy, isSecret ? h("label", {}, " ", reveal, " Show values") : ""), render(visible(whole), visible(object)));
-    copy.onclick = () => navigator.clipboard?.writeText(toText(visible(whole)));
-    object = whole;
-    drawHead();
-    drawDetail();
-  };
-  main.replaceChildren(head, detail);
-  take(found);
-  if (found.kind === "Pod") main.append(logs(found, signal));
-  const owned = podsOf(found, signal);
-  if (owned) main.append(owned);
-  const about = { fieldSelector: `involvedObject.uid=${found.metadata.uid}` };
-  main.append(list({ ...EVENTS, title: "Events" }, { namespace: ns, query: about, signal, limit: 50 }), yaml);
-  follow(pathOf(resource, ns), { fieldSelector: `metadata.name=${name}` }, {
-    list(all) {
-      gone = all.items.length === 0;
-      if (!gone && all.items[0].metadata.resourceVersion !== object.metadata.resourceVersion) take({ apiVersion: found.apiVersion, kind: found.kind, ...all.items[0] });
-      else drawHead();
-    },
-    event(type, changed) { gone = type === "DELETED"; if (gone) drawHead(); else take(changed); },
-    trouble(message) { trouble = message; drawHead(); },
-  }, signal);
-  if (found.kind === "Pod") {
-    const keep = (e) => { const at = events.findIndex((known) => known.metadata.uid === e.metadata.uid); if (at < 0) events.push(e); else events[at] = e; };
-    follow(pathOf(EVENTS, ns), about, {
-      list(all) { all.items.forEach(keep); drawDetail(); },
-      event(type, e) { if (type !== "DELETED") keep(e); drawDetail(); },
-      trouble() {},
-    }, signal);
-  }
+  const namespace = named === "-" ? "" : named, path = pathOf(resource, namespace, name);
+  const isSecret = plural === "secrets" && !resource.group;
+  const read = async ({ signal }) => asList(await get(`${path}?includeObject=${isSecret ? "Metadata" : "Object"}`, TABLE, signal));
+  const source = sources.follow(path, read, { expects: isNotFound });
+  const object = source.value?.rows[0].object;
+  const uid = object?.metadata.uid;
+  state.firstUid ??= uid;
+
+  const fate = isNotFound(source.error) ? badge(object ? "deleted" : "not found", "bad") : uid !== state.firstUid && badge("replaced by a new object of this name", "warn");
+  const head = [h("h1", {}, name), h("p", { class: "lead" }, isSecret ? "Secret" : object?.kind ?? plural, namespace && ` in ${namespace}`, " · ",
+    h("a", { href: historyOf({ group: resource.group, resource: plural, namespace, name }) }, "History"), " ", fate)];
+  if (!object) return head;
+
+  const events = uid && sources.list(pathOf(EVENTS, namespace), { fieldSelector: `involvedObject.uid=${uid}`, includeObject: "Object" });
+  const labelSelector = selectorOf(screen, resource, source.value);
+  return [...head,
+    h("div", { class: "grid" }, card("About", {}, facts(screen, object)),
+      isPod(object) && [scheduler(object, (events.value?.rows ?? []).map((row) => row.object)), containers(object)], conditions(object)),
+    isPod(object) && logs(screen, object),
+    labelSelector ? listCard(PODS, sources.list(pathOf(PODS, namespace), { labelSelector }), { limit: RELATED_MAX }) : null,
+    events && listCard(EVENTS, events, { limit: RELATED_MAX }),
+    yamlCard(screen, path, uid, isSecret)];
 }
