@@ -31,10 +31,10 @@ struct Arguments {
     /// Runs so many worlds.
     #[arg(long)]
     seeds: Option<u64>,
-    /// Worlds over raft/node as it ships, not over a model of Raft.
-    #[arg(long)]
-    shipped: bool,
-    /// Runs one of them in this process, and prints its result for the parent process.
+    /// Worlds over a model of Raft in place of raft/node: faster, for the code above the store.
+    #[arg(long, conflicts_with_all = ["script", "alone"])]
+    model: bool,
+    /// Runs one world in this process, and prints its result for the parent process.
     #[arg(long, hide = true)]
     alone: bool,
     /// Runs as many worlds as begin within so many seconds.
@@ -58,7 +58,7 @@ struct Arguments {
     /// Ends faults and workloads then.
     #[arg(long)]
     length_us: Option<u64>,
-    /// With --shipped: these faults in place of the seed's.
+    /// These faults in place of the seed's.
     #[arg(long, value_parser = real::scripts::ALL.iter().map(|script| script.name).collect::<Vec<_>>())]
     script: Option<String>,
     /// Steps shown of a failing world.
@@ -115,7 +115,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
 }
 
 fn kind<'a>(arguments: &Arguments, binary: &'a Path) -> WorldKind<'a> {
-    if arguments.shipped { WorldKind::Real(binary) } else { WorldKind::Model }
+    if arguments.model { WorldKind::Model } else { WorldKind::Real(binary) }
 }
 
 /// Runs a real world in this process.

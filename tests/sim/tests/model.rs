@@ -13,7 +13,7 @@ fn model_worlds_have_no_findings() {
     let worlds: u64 = if std::env::var_os("TRIREME_TEST_LONG").is_some() { 1000 } else { 200 };
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let result = sweep_model(1, worlds, threads, None);
-    assert_eq!(result.failed, None, "replay it: ./x sim SEED");
+    assert_eq!(result.failed, None, "replay it: ./x sim --model SEED");
     assert_eq!(result.worlds, worlds);
     // Worlds in which nothing happens prove nothing.
     let totals = result.totals;
@@ -53,7 +53,8 @@ fn seeds_that_once_failed_have_no_findings() {
         2_000_000_012_901,
         2_000_000_041_792,
     ] {
-        assert_eq!(sweep_model(seed, 1, 1, None).failed, None, "replay it: ./x sim {seed}");
+        let failed = sweep_model(seed, 1, 1, None).failed;
+        assert_eq!(failed, None, "replay it: ./x sim --model {seed}");
     }
 }
 

@@ -37,7 +37,7 @@ fn real_worlds_have_no_findings() {
         "{} worlds, {} writes, {} reads",
         result.worlds, result.totals.writes, result.totals.reads
     );
-    assert_eq!(result.failed, None, "replay it: ./x sim --shipped SEED");
+    assert_eq!(result.failed, None, "replay it: ./x sim SEED");
     // Worlds in which nothing happens prove nothing.
     let (worlds, totals) = (result.worlds, result.totals);
     assert!(worlds == WORLDS && totals.writes > worlds * 20 && totals.reads > worlds * 5);
@@ -74,10 +74,7 @@ fn real_worlds_make_progress_under_lasting_conditions() {
         &PlanOverrides { script: Some("lasting".to_owned()), ..PlanOverrides::default() };
     for seed in 1..=LASTING {
         let findings = real().run(seed, overrides, None, 0).findings;
-        assert!(
-            findings.is_empty(),
-            "replay it: ./x sim --shipped --script lasting {seed}\n{findings:?}"
-        );
+        assert!(findings.is_empty(), "replay it: ./x sim --script lasting {seed}\n{findings:?}");
     }
 }
 
@@ -96,7 +93,7 @@ fn survive(script: &str) {
     };
     let result = sweep.run();
     println!("{} worlds, {} writes", result.worlds, result.totals.writes);
-    assert_eq!(result.failed, None, "replay it: ./x sim --shipped --script {script} SEED");
+    assert_eq!(result.failed, None, "replay it: ./x sim --script {script} SEED");
     assert!(result.worlds == SCRIPTED && result.totals.writes > result.worlds * 20);
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use raft_log::RecoveredLog;
+use raft_log::{Error, RecoveredLog};
 
 use crate::common::rng::Rng;
 
@@ -35,6 +35,11 @@ impl Contents {
     pub(super) fn last_index(&self) -> u64 {
         let purged = self.purged.as_ref().map(|(index, _)| index);
         self.records.keys().next_back().or(purged).copied().unwrap_or(0)
+    }
+
+    /// The index of the last purged record; 0 while the log has all.
+    pub(super) fn purged_index(&self) -> u64 {
+        self.purged.as_ref().map_or(0, |(index, _)| *index)
     }
 
     fn apply(&mut self, write: &Write) {
@@ -68,6 +73,8 @@ pub struct Disk {
     /// The member has discarded a log with entries, and the world has not checked yet that it was
     /// allowed to.
     pub(super) was_discarded: bool,
+    /// A bit of the log has flipped. A scrub finds it, and so does a start.
+    pub(super) is_damaged: bool,
 }
 
 /// A disk that its machine shares with the process on it.
@@ -86,12 +93,14 @@ impl Disk {
             hangs: false,
             ignores_writes: false,
             was_discarded: false,
+            is_damaged: false,
         }
     }
 
     /// Replaces the contents, while no log is open.
     pub(super) fn replace(&mut self, contents: Contents) {
         self.pending.clear();
+        self.is_damaged = false;
         self.written = contents.clone();
         self.durable = contents;
     }
@@ -133,6 +142,14 @@ impl Disk {
     /// Only the process was killed: the operating system still writes what it was given.
     pub fn sync_all(&mut self) {
         self.sync(self.pending.len());
+    }
+
+    /// Checks all records.
+    pub(super) fn verify(&self) -> Result<(), Error> {
+        if self.is_damaged {
+            return Err(Error::Damaged { what: "the log", detail: "a bit has flipped".to_owned() });
+        }
+        Ok(())
     }
 
     /// What a start finds.

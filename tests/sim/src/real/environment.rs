@@ -91,6 +91,7 @@ impl Environment for SimulatedEnvironment {
             fs::create_dir(self.directory.join(STATE))?;
         }
 
+        self.disk.lock().unwrap_or_else(PoisonError::into_inner).verify()?;
         let recovered = self.disk.lock().unwrap_or_else(PoisonError::into_inner).recover();
         let (state, applied) = self.files.recover().load(keyring)?;
         let log = Box::new(LogWriter::open(self.disk.clone(), self.crash_points.clone()));

@@ -107,6 +107,7 @@ impl environment::LogWriter for LogWriter {
     }
 
     fn scan(&self, _from: u64, _bytes_max: u64) -> Result<(u64, Option<u64>), raft_log::Error> {
+        lock(&self.disk).verify()?;
         Ok((0, None))
     }
 

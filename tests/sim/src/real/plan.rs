@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use raft_node::{Autopilot, Compaction, Limits, Timing};
+use raft_node::{Autopilot, Compaction, Limits, Scrub, Timing};
 
 use super::failover::Outage;
 use super::lasting::Conditions;
@@ -69,6 +69,7 @@ impl Plan {
             limits,
             compaction: Compaction { every, keep: every },
             autopilot,
+            scrub: Scrub::default(),
             links,
             sync_us: *rng.pick(&[(50, 500), (500, 5_000), (2_000, 30_000)]).unwrap_or(&(50, 500)),
             torn_writes: rng.permille(500),

@@ -28,6 +28,8 @@ pub static ALL: &[Script] = &[
     Script { name: "lasting", chance_permille: 0, draw: lasting::draw },
     Script { name: "disk-loss", chance_permille: 100, draw: disk_loss },
     Script { name: "failover", chance_permille: 0, draw: failover::draw },
+    Script { name: "damage", chance_permille: 80, draw: damage },
+    Script { name: "member-changes", chance_permille: 20, draw: member_changes },
 ];
 
 /// One member is down until it needs a snapshot, is killed while it installs it, and leads when
@@ -67,11 +69,30 @@ fn spare_follower(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     (0..3).flat_map(round).collect()
 }
 
-/// Disks are emptied, partly deleted, restored and filled. These worlds are long, so their clients
-/// are few, or there are none.
+/// Disks are emptied, partly deleted, restored and filled.
 fn disk_loss(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
-    plan.loses_disks = true;
     plan.settings.members = [1, 3, 3, 3, 5][rng.index(5)];
+    prepare_disk_faults(rng, plan);
+    disk_loss::schedule::draw(rng, plan.settings.members)
+}
+
+/// Bits flip in states and logs, beside dead members, full disks and other flipped bits.
+fn damage(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
+    plan.settings.members = [1, 3, 3, 3, 3, 3, 5][rng.index(7)];
+    plan.settings.scrub.every = Duration::from_millis(rng.between(200, 1_500));
+    prepare_disk_faults(rng, plan);
+    disk_loss::schedule::draw_damage(rng)
+}
+
+/// Members are changed while the followers store nothing, and then the leader dies.
+fn member_changes(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
+    prepare_disk_faults(rng, plan);
+    disk_loss::schedule::draw_member_changes(rng)
+}
+
+/// Worlds with faults of disks are long, so their clients are few, or there are none.
+fn prepare_disk_faults(rng: &mut Rng, plan: &mut Plan) {
+    plan.loses_disks = true;
     if rng.permille(300) {
         plan.workloads.clear();
         plan.settings.compaction.every = Duration::ZERO;
@@ -79,7 +100,6 @@ fn disk_loss(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
         plan.workloads =
             vec![(workload("occasional"), 3), (workload("holders"), 3), (workload("watches"), 1)];
     }
-    disk_loss::schedule::draw(rng, plan.settings.members)
 }
 
 fn workload(name: &str) -> usize {

@@ -1,6 +1,6 @@
 //! The settings of a real world.
 
-use raft_node::{Autopilot, Compaction, Limits, Timing};
+use raft_node::{Autopilot, Compaction, Limits, Scrub, Timing};
 
 use crate::common::link::LinkConditions;
 
@@ -19,6 +19,8 @@ pub struct Settings {
     pub compaction: Compaction,
     /// When members count as alive and as caught up.
     pub autopilot: Autopilot,
+    /// How often the log is checked.
+    pub scrub: Scrub,
     /// The network between faults.
     pub links: LinkConditions,
     /// How long a sync of the disk takes, shortest and longest, microseconds.

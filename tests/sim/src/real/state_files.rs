@@ -27,11 +27,13 @@ const REST: [&str; 3] = ["000011.sst", "000012.sst", "MANIFEST"];
 pub struct AppliedState {
     image: StateImage,
     applied: LastApplied,
+    /// A bit has flipped. Checkpoints share their tables with the state, so they inherit it.
+    is_damaged: bool,
 }
 
 impl Default for AppliedState {
     fn default() -> Self {
-        Self { image: StateImage::empty(), applied: LastApplied::default() }
+        Self { image: StateImage::empty(), applied: LastApplied::default(), is_damaged: false }
     }
 }
 
@@ -39,13 +41,18 @@ impl AppliedState {
     /// Loads the state into memory.
     ///
     /// # Errors
-    /// When the hash over what was loaded is not the stored one.
+    /// When it is damaged, or the hash over what was loaded is not the stored one.
     pub fn load(&self, keyring: Arc<dyn Keyring>) -> Result<(State, LastApplied), Error> {
+        self.verify()?;
         let state = self
             .image
             .load(keyring)
             .ok_or_else(|| damaged("the hash over it is not the one stored"))?;
         Ok((state, self.applied.clone()))
+    }
+
+    fn verify(&self) -> Result<(), Error> {
+        if self.is_damaged { Err(damaged("a bit has flipped")) } else { Ok(()) }
     }
 }
 
@@ -82,9 +89,20 @@ fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
 pub struct StateFiles {
     durable: Mutex<AppliedState>,
     written: Mutex<AppliedState>,
+    database: Mutex<OpenDatabase>,
     checkpoints: Arc<Checkpoints>,
     clock: Clock,
     crash_points: Arc<CrashPoints>,
+}
+
+/// What lasts only as long as the process that has the files open.
+#[derive(Default)]
+struct OpenDatabase {
+    on_unreadable: Option<Arc<OnUnreadable>>,
+    /// As RocksDB does after a merge has met damage.
+    refuses_writes: bool,
+    /// The applied index of the files, and that of an entry which was written without following it.
+    gap: Option<(u64, u64)>,
 }
 
 impl StateFiles {
@@ -97,6 +115,7 @@ impl StateFiles {
         Self {
             durable: Mutex::default(),
             written: Mutex::default(),
+            database: Mutex::default(),
             checkpoints,
             clock,
             crash_points,
@@ -106,6 +125,45 @@ impl StateFiles {
     /// The process has ended: what it had not flushed is lost.
     pub fn crash(&self) {
         *lock(&self.written) = lock(&self.durable).clone();
+        *lock(&self.database) = OpenDatabase::default();
+    }
+
+    /// Flips a bit. The member notices when it reads old versions, compacts, sends a checkpoint or
+    /// starts.
+    pub(super) fn damage(&self) {
+        lock(&self.written).is_damaged = true;
+        lock(&self.durable).is_damaged = true;
+    }
+
+    pub(super) fn is_damaged(&self) -> bool {
+        lock(&self.written).is_damaged
+    }
+
+    /// Fails every write, until the process ends or installs another state.
+    pub(super) fn refuse_writes(&self) {
+        lock(&self.database).refuses_writes = true;
+    }
+
+    /// Reads the files, and tells the member if they are damaged.
+    pub(super) fn read_tables(&self) -> Result<(), Error> {
+        let verified = lock(&self.written).verify();
+        let callback = lock(&self.database).on_unreadable.clone();
+        if let (Err(error), Some(callback)) = (&verified, callback) {
+            callback(error);
+        }
+        verified
+    }
+
+    /// The applied index of the files, and that of an entry which was written without following it.
+    pub(super) fn gap(&self) -> Option<(u64, u64)> {
+        lock(&self.database).gap
+    }
+
+    fn check_writable(&self) -> Result<(), Error> {
+        if lock(&self.database).refuses_writes {
+            return Err(damaged("a merge has met a flipped bit"));
+        }
+        Ok(())
     }
 
     /// What a start finds.
@@ -169,21 +227,29 @@ impl HistoryTable for StateFiles {
 }
 
 impl StateStorage for StateFiles {
-    fn on_unreadable(&self, _told: OnUnreadable) {}
+    fn on_unreadable(&self, callback: OnUnreadable) {
+        lock(&self.database).on_unreadable = Some(Arc::new(callback));
+    }
 
     fn write(&self, delta: &StateDelta, applied: &LastApplied) -> Result<(), Error> {
+        self.check_writable()?;
         let mut written = lock(&self.written);
+        if applied.index != written.applied.index + 1 {
+            lock(&self.database).gap.get_or_insert((written.applied.index, applied.index));
+        }
         written.image.write(delta);
         written.applied = applied.clone();
         Ok(())
     }
 
     fn flush(&self) -> Result<(), Error> {
+        self.check_writable()?;
         self.flush_buffers();
         Ok(())
     }
 
     fn compact(&self, to: Revision) -> Result<(), Error> {
+        lock(&self.written).verify()?;
         lock(&self.written).image.compact(to);
         Ok(())
     }
@@ -194,6 +260,7 @@ impl StateStorage for StateFiles {
     }
 
     fn checkpoint(&self, path: &Path) -> Result<LastApplied, Error> {
+        self.check_writable()?;
         // With the bug: the state that was flushed last, under the index of the state in memory.
         let stale = planted!(SnapshotIndexFromMemory).then(|| lock(&self.durable).image.clone());
         self.flush_buffers();
@@ -234,6 +301,7 @@ impl StateStorage for StateFiles {
         fs::remove_dir_all(received)
             .map_err(|source| Error::File { path: received.to_owned(), source })?;
         *lock(&self.written) = state;
+        lock(&self.database).refuses_writes = false;
         self.flush_buffers();
         self.crash_points.reach(CrashPoint::Swapped);
         Ok(examined.into_state())

@@ -29,7 +29,7 @@ pub fn run(
 ) -> WorldResult {
     let mut command = Command::new(binary);
     command
-        .args(["--shipped", "--alone", &seed.to_string(), "--steps", &steps.to_string()])
+        .args(["--alone", &seed.to_string(), "--steps", &steps.to_string()])
         .args(overrides.arguments());
     if let Some(bug) = bug {
         command.args(["--bug", bug.name()]);

@@ -233,7 +233,7 @@ impl World {
             limits: self.settings.limits,
             member_list,
             autopilot: self.settings.autopilot,
-            scrub: raft_node::Scrub::default(),
+            scrub: self.settings.scrub,
             level: raft_node::FEATURE_LEVEL,
         }
     }
@@ -332,7 +332,19 @@ impl World {
     ) where
         F: Future<Output = Result<(), AdminError>> + Send,
     {
-        let Some(id) = rng.pick(&self.ids()).copied() else { return };
+        if let Some(id) = rng.pick(&self.ids()).copied() {
+            self.administer_at(id, command);
+        }
+    }
+
+    /// Runs an administrative command on the member of a machine, if it runs.
+    pub fn administer_at<F>(
+        &mut self,
+        id: u64,
+        command: impl FnOnce(Arc<Node>) -> F + Send + 'static,
+    ) where
+        F: Future<Output = Result<(), AdminError>> + Send,
+    {
         let process = self.machines.get(&id).and_then(|machine| machine.process.as_ref());
         let Some((process, node)) =
             process.and_then(|process| Some((process, process.node.clone()?)))
@@ -396,6 +408,10 @@ impl World {
             self.crash(id, power);
             self.start(id);
             return;
+        }
+        if let Some((stored, written)) = machine.files.gap() {
+            let text = format!("entry {written} was written to a state at index {stored}");
+            self.monitor.report(process.id, "the stored state skips no entry", text);
         }
         let was_discarded = std::mem::take(
             &mut machine.disk.lock().unwrap_or_else(PoisonError::into_inner).was_discarded,

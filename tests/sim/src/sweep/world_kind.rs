@@ -74,8 +74,8 @@ impl WorldKind<'_> {
     /// The command that replays a world.
     pub fn command(self, seed: u64, overrides: &PlanOverrides) -> String {
         let mut command = match self {
-            Self::Model => format!("./x sim {seed}"),
-            Self::Real(_) => format!("./x sim --shipped {seed}"),
+            Self::Model => format!("./x sim --model {seed}"),
+            Self::Real(_) => format!("./x sim {seed}"),
         };
         for argument in overrides.arguments() {
             let _ = write!(command, " {argument}");

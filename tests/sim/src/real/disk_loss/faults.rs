@@ -6,6 +6,7 @@ use bytes::Bytes;
 use raft_state::{Action, Command, Expect, ObjectCommand};
 
 use super::injector::{IDENTITY, Injector, Wait};
+use super::{damage, member_changes};
 use crate::common::fault::Fault;
 use crate::common::rng::Rng;
 use crate::common::tasks::WORLD;
@@ -59,6 +60,14 @@ pub static ALL: &[Fault<Injector>] = &[
     Fault { name: "writes", begin: writes, end: |_, _| {} },
     Fault { name: "wait for service", begin: |i, _, _| i.wait_for(Wait::Service), end: |_, _| {} },
     Fault { name: "wait for calm", begin: |i, _, _| i.wait_for(Wait::Calm), end: |_, _| {} },
+    Fault { name: "unnoticed bits", begin: damage::unnoticed, end: |_, _| {} },
+    Fault { name: "bits in read tables", begin: damage::in_read_tables, end: |_, _| {} },
+    Fault { name: "states refuse writes", begin: damage::refusing_writes, end: |_, _| {} },
+    Fault { name: "bits before a start", begin: damage::before_start, end: |_, _| {} },
+    Fault { name: "bits in running logs", begin: damage::in_running_logs, end: |_, _| {} },
+    Fault { name: "a log's bit before a start", begin: damage::in_stopped_log, end: |_, _| {} },
+    Fault { name: "followers store nothing", begin: fill_followers, end: |i, _| make_room(i) },
+    Fault { name: "change a member", begin: member_changes::order, end: |_, _| {} },
 ];
 
 /// Five voters and a replacement. More machines only make a world slower.
@@ -79,7 +88,7 @@ const REMAINS: [&[&str]; 8] = [
 const WRITES: u64 = 8;
 
 /// One machine or several, in random order.
-fn some_machines(injector: &Injector, rng: &mut Rng) -> Vec<u64> {
+pub(super) fn some_machines(injector: &Injector, rng: &mut Rng) -> Vec<u64> {
     let mut ids = injector.world.ids();
     let count = if rng.permille(400) { 1 } else { 1 + rng.index(ids.len()) };
     (0..count.min(ids.len())).map(|_| ids.swap_remove(rng.index(ids.len()))).collect()
@@ -154,10 +163,22 @@ fn fill_disks(injector: &mut Injector, rng: &mut Rng, _: u64) {
     for id in some_machines(injector, rng) {
         let free_bytes =
             if rng.permille(750) { 0 } else { injector.world.settings.limits.reserve_bytes / 2 };
-        injector.machine(id).set_free_bytes(free_bytes);
-        injector.full.insert(id);
-        injector.world.record(id, "has free bytes", free_bytes, 0);
+        fill_disk(injector, id, free_bytes);
     }
+}
+
+/// The followers answer heartbeats, and refuse entries.
+fn fill_followers(injector: &mut Injector, _: &mut Rng, _: u64) {
+    let leader = injector.world.leader();
+    for id in injector.world.ids().into_iter().filter(|id| Some(*id) != leader) {
+        fill_disk(injector, id, 0);
+    }
+}
+
+fn fill_disk(injector: &mut Injector, id: u64, free_bytes: u64) {
+    injector.machine(id).set_free_bytes(free_bytes);
+    injector.full.insert(id);
+    injector.world.record(id, "has free bytes", free_bytes, 0);
 }
 
 pub(super) fn make_room(injector: &mut Injector) {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use raft_state::store::MemberKind;
 
+use super::damage::{self, QuorumWatch};
 use super::disk_copy::{DiskCopy, delete_except};
+use super::member_changes::MemberChanges;
 use super::quorum::Quorums;
 use super::witnesses::{Witnesses, are_linked};
 use crate::common::rng::Rng;
@@ -69,6 +71,8 @@ pub struct Injector {
     pub(super) may_lose_majority: bool,
     /// Whether any disk has ever lost data.
     pub(super) has_lost_data: bool,
+    pub(super) quorum_watch: QuorumWatch,
+    pub(super) member_changes: MemberChanges,
     losses: BTreeMap<u64, Loss>,
     /// By machine, the oldest first.
     copies: BTreeMap<u64, Vec<DiskCopy>>,
@@ -89,6 +93,8 @@ impl Injector {
             commands_end_us: 0,
             may_lose_majority: false,
             has_lost_data: false,
+            quorum_watch: QuorumWatch::default(),
+            member_changes: MemberChanges::default(),
             losses: BTreeMap::new(),
             copies: BTreeMap::new(),
             solitary_copy: None,
@@ -108,12 +114,17 @@ impl Injector {
         sound.filter_map(|machine| Some((machine.id, machine.member_id()?))).collect()
     }
 
-    /// The sound machines that run, and have room on their disks.
+    /// The machines that run, have room on their disks, and are sound or can serve in spite of a
+    /// flipped bit.
     pub(super) fn working(&self) -> BTreeMap<u64, u64> {
         let mut working = self.sound();
+        working.extend(damage::running_with_damaged_log(&self.world));
         working.retain(|id, _| {
             let machine = &self.world.machines[id];
-            machine.process.is_some() && machine.paused_until_us == 0 && !self.full.contains(id)
+            machine.process.is_some()
+                && machine.paused_until_us == 0
+                && !self.full.contains(id)
+                && damage::can_have_state(self, machine)
         });
         working
     }
@@ -151,6 +162,7 @@ impl Injector {
     pub(super) fn crash(&mut self, id: u64, rng: &mut Rng, length_us: u64) {
         if !self.machine(id).is_witness {
             self.world.crash(id, rng.permille(600));
+            self.quorum_watch.note_crash(self.world.now_us());
             self.down_until_us.insert(id, self.schedule_us + length_us);
         }
     }
@@ -163,7 +175,7 @@ impl Injector {
         }
     }
 
-    fn may_lose(&self, id: u64) -> bool {
+    pub(super) fn may_lose(&self, id: u64) -> bool {
         self.quorums.committed > 0
             && self.sound().contains_key(&id)
             && !self.world.machines[&id].is_witness
@@ -179,6 +191,13 @@ impl Injector {
         rng: &mut Rng,
         length_us: u64,
     ) {
+        self.note_loss(id, is_log_lost, witness);
+        self.crash(id, rng, length_us);
+        self.protect_witnesses();
+    }
+
+    /// Takes a machine out of the sound ones, until its member is rebuilt or repaired.
+    pub(super) fn note_loss(&mut self, id: u64, is_log_lost: bool, witness: Option<u64>) {
         let member = self.sound()[&id];
         let loss = Loss {
             member,
@@ -193,9 +212,7 @@ impl Injector {
         let lost =
             self.losses.values().filter(|loss| loss.is_log_lost).map(|loss| loss.member).collect();
         self.quorums.note_lost_logs(&self.world, &lost);
-        self.crash(id, rng, length_us);
         self.machine(id).is_damaged = true;
-        self.protect_witnesses();
     }
 
     /// Deletes all but these entries of a data directory, if a founder keeps a trace of the
@@ -324,6 +341,7 @@ impl Injector {
             let status = self.world.status(id);
             let machine = self.machine(id);
             if machine.is_forked
+                || machine.lock_disk().is_damaged
                 || !status
                     .as_ref()
                     .is_some_and(|status| status.ready && status.applied_index >= loss.committed)

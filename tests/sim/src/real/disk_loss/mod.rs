@@ -1,4 +1,4 @@
-//! Worlds in which disks are emptied, partly deleted, restored and filled, beside crashes,
+//! Worlds in which disks are emptied, partly deleted, restored, filled and damaged, beside crashes,
 //! partitions and membership changes.
 //!
 //! No consensus survives every such history. The [`schedule`] draws freely, and the injector skips
@@ -6,9 +6,11 @@
 //! broken promise.
 
 mod availability;
+mod damage;
 mod disk_copy;
 pub mod faults;
 pub mod injector;
+mod member_changes;
 mod quorum;
 pub mod schedule;
 mod witnesses;

@@ -30,6 +30,23 @@ const THEMES: &[&[(&[&str], u64)]] = &[
     &[(&["leader alone"], 600), (&["crash the leader"], 700)],
 ];
 
+const STATE_DAMAGE: &[&str] =
+    &["unnoticed bits", "bits in read tables", "states refuse writes", "bits before a start"];
+const LOG_DAMAGE: &[&str] =
+    &["bits in running logs", "bits in running logs", "a log's bit before a start"];
+/// What damage overlaps with. Each lasts for its whole phase.
+const BESIDE_DAMAGE: &[&str] = &[
+    "crash one",
+    "crash one",
+    "crash one",
+    "crash the leader",
+    "full disks",
+    "full disks",
+    "one alone",
+];
+/// What follows damage within its phase.
+const AFTER_DAMAGE: &[&str] = &["crash the leader", "crash one", "crash all", "transfer"];
+
 struct Schedule<'a> {
     rng: &'a mut Rng,
     faults: Vec<ScheduledFault>,
@@ -64,12 +81,78 @@ pub fn draw(rng: &mut Rng, founders: u64) -> Vec<ScheduledFault> {
         }
         schedule.add_phase(&groups);
     }
-    schedule.add_step("wait for service");
-    schedule.faults.sort_by_key(|fault| fault.at_us);
-    schedule.faults
+    schedule.finish()
 }
 
-impl Schedule<'_> {
+/// Draws phases in which bits flip, mostly while a member is down or a disk is full.
+pub fn draw_damage(rng: &mut Rng) -> Vec<ScheduledFault> {
+    let kinds = [STATE_DAMAGE, STATE_DAMAGE, LOG_DAMAGE, &[STATE_DAMAGE, LOG_DAMAGE].concat()]
+        [rng.index(4)]
+    .to_vec();
+    let mut schedule = Schedule::formed(rng);
+    for _ in 0..schedule.rng.between(1, 3) {
+        // A member that has been down this long is dead to the others, and a full disk is known.
+        let first_us = [0, 2_500_000, 2_500_000][schedule.rng.index(3)];
+        let phase_us = first_us + schedule.rng.between(2_000_000, 3_500_000);
+        if schedule.rng.permille(750) {
+            schedule.add_one_of(BESIDE_DAMAGE, 0, phase_us);
+        }
+        for _ in 0..schedule.rng.between(1, 2) {
+            let after_us = first_us + schedule.rng.below(500_000);
+            schedule.add_one_of(&kinds, after_us, 0);
+        }
+        if schedule.rng.permille(400) {
+            let after_us = first_us + schedule.rng.below(1_000_000);
+            schedule.add_one_of(AFTER_DAMAGE, after_us, 100_000);
+        }
+        for after_us in [first_us / 2, first_us, first_us + 700_000] {
+            schedule.add("writes", after_us, 0);
+        }
+        schedule.add("wait for service", phase_us - 2_000, 0);
+        schedule.now_us += phase_us;
+    }
+    schedule.finish()
+}
+
+/// Draws changes of members that no follower can store, each followed by the leader's death.
+pub fn draw_member_changes(rng: &mut Rng) -> Vec<ScheduledFault> {
+    // An idle member checks its free space every two seconds.
+    const NOTICED_US: u64 = 2_200_000;
+    let mut schedule = Schedule::formed(rng);
+    for _ in 0..schedule.rng.between(1, 2) {
+        // Mostly after the leader's first attempt has timed out, and the order was repeated.
+        let death_us = NOTICED_US + [200_000, 6_000_000, 6_000_000][schedule.rng.index(3)];
+        let room_us = death_us - [0, 0, 0, 150_000][schedule.rng.index(4)];
+        schedule.add("followers store nothing", 0, room_us);
+        schedule.add("change a member", NOTICED_US, 0);
+        schedule.add("crash the leader", death_us, 3_000_000);
+        schedule.add("wait for service", death_us + 2_900_000, 0);
+        schedule.now_us += death_us + 3_500_000;
+    }
+    schedule.finish()
+}
+
+impl<'a> Schedule<'a> {
+    /// A schedule that begins when the cluster has formed, and has reached its feature level.
+    fn formed(rng: &'a mut Rng) -> Self {
+        let mut schedule = Self { rng, faults: Vec::new(), now_us: 0 };
+        schedule.add("writes", 1_100_000, 0);
+        schedule.now_us = 2_500_000;
+        schedule.add_step("wait for calm");
+        schedule
+    }
+
+    fn finish(mut self) -> Vec<ScheduledFault> {
+        self.add_step("wait for service");
+        self.faults.sort_by_key(|fault| fault.at_us);
+        self.faults
+    }
+
+    fn add_one_of(&mut self, names: &[&str], after_us: u64, length_us: u64) {
+        let name = names[self.rng.index(names.len())];
+        self.add(name, after_us, length_us);
+    }
+
     fn add(&mut self, name: &str, after_us: u64, length_us: u64) {
         let kind = faults::ALL.iter().position(|fault| fault.name == name).expect("a fault's name");
         self.faults.push(ScheduledFault {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::availability::Availability;
-use super::faults;
 use super::injector::{Injector, Wait};
+use super::{damage, faults, member_changes};
 use crate::checkers::monitor::Monitor;
 use crate::common::cluster::Cluster;
 use crate::common::fault::ScheduledFault;
@@ -137,6 +137,8 @@ impl SimulatedWorld for DiskLossWorld {
             if now_us.is_multiple_of(SAMPLE_US) {
                 self.supervise();
                 self.injector.observe();
+                damage::check_quorum(&mut self.injector);
+                member_changes::check(&mut self.injector);
                 self.availability.observe(&mut self.injector);
                 self.check_wait();
             }
@@ -171,14 +173,23 @@ impl SimulatedWorld for DiskLossWorld {
         injector.world.heal();
     }
 
-    /// A cluster that has lost its majority does not recover. It is watched for a while, because it
+    fn maintain(&mut self) {
+        for id in self.injector.world.ids() {
+            damage::scrub_state(&self.injector.world, id);
+        }
+    }
+
+    /// A cluster that has lost its majority, or every state, does not recover. It is watched for a while, because it
     /// must do no harm either.
     fn has_recovered(&self) -> bool {
         let world = &self.injector.world;
-        if self.injector.has_lost_data && !self.injector.has_quorum_without(&[]) {
+        let has_lost_majority = self.injector.has_lost_data
+            && !self.injector.has_quorum_without(&[])
+            && !self.injector.quorum_watch.has_quorum();
+        if has_lost_majority || damage::is_beyond_repair(&self.injector) {
             return world.now_us() > self.healed_us + SETTLE_US;
         }
-        world.has_recovered()
+        world.has_recovered() && damage::is_repaired(world)
     }
 
     fn describe(&self) -> String {
