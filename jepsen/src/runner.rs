@@ -14,9 +14,12 @@ use crate::common::history::Recorder;
 use crate::common::record::{Replica, RoundRecord};
 use crate::common::result::RoundResult;
 use crate::common::stalls::StallRecorder;
+use crate::nemeses::damage::{self, FREQUENT_SCRUBS};
+use crate::nemeses::member_update;
 use crate::nemeses::nemesis::{Nemesis, Requirement};
 use crate::round::service::Probe;
 use crate::round::{HISTORY_NAMESPACE, NAMESPACE, Round};
+use crate::schedule::Step;
 use crate::workloads::workload::Workload;
 use crate::{checkers, cluster, progress, schedule, status_poller, supervisor};
 
@@ -70,6 +73,7 @@ pub struct RoundPlan {
 /// When the test itself fails: the cluster never starts, a fault cannot be injected. What is wrong
 /// with the cluster under faults is an anomaly, not an error.
 pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
+    let layers = schedule::draw(plan.seed, plan.length, plan.masters, &plan.nemeses);
     let cluster = Cluster::start(Options {
         masters: plan.masters,
         nodes: plan.workloads.iter().map(|workload| workload.nodes).max().unwrap_or(0),
@@ -77,9 +81,10 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
         disks: plan.disks,
         sync_delay: Duration::ZERO,
         etcd: plan.workloads.iter().any(|workload| workload.uses_etcd)
-            || plan.nemeses.iter().any(|nemesis| nemesis.requires == Requirement::Etcd),
+            || plan.nemeses.iter().any(|nemesis| nemesis.requires == Requirement::Etcd)
+            || plan.nemeses.iter().any(|nemesis| nemesis.name == member_update::NEMESIS.name),
         clocks: plan.nemeses.iter().any(|nemesis| nemesis.requires == Requirement::Clock),
-        environment: environment(&plan),
+        environment: environment(&plan, &layers),
         keep: plan.keep,
     })
     .await?;
@@ -112,7 +117,7 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
 
     let mut clients = start_clients(&round, &plan);
     let observers = start_observers(&round, &plan);
-    let injected = inject_faults(&round, &plan).await;
+    let injected = inject_faults(&round, &plan, layers).await;
     let length = round.recorder.now();
     let mut unrecovered = wait_for_recovery(&round).await;
 
@@ -149,10 +154,14 @@ pub async fn run(plan: RoundPlan) -> Result<RoundResult> {
     Ok(RoundResult { record, checks, directory })
 }
 
-fn environment(plan: &RoundPlan) -> Vec<(String, String)> {
+fn environment(plan: &RoundPlan, layers: &[Vec<Step>]) -> Vec<(String, String)> {
     let small_logs =
         SMALL_LOGS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     let mut environment: Vec<_> = small_logs.collect();
+    if layers.iter().flatten().any(|step| damage::flips_bits(step.nemesis)) {
+        environment
+            .extend(FREQUENT_SCRUBS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    }
     let restores = plan.site.containers().is_none()
         && plan.workloads.iter().any(|workload| workload.name == "restore");
     if restores {
@@ -206,8 +215,7 @@ fn start_observers(round: &Arc<Round>, plan: &RoundPlan) -> JoinHandle<Result<()
 }
 
 /// Injects the faults of all layers, side by side.
-async fn inject_faults(round: &Round, plan: &RoundPlan) -> Result<()> {
-    let layers = schedule::draw(plan.seed, plan.length, plan.masters, &plan.nemeses);
+async fn inject_faults(round: &Round, plan: &RoundPlan, layers: Vec<Vec<Step>>) -> Result<()> {
     let injecting = layers.into_iter().map(|steps| schedule::run(round, steps));
     futures::future::try_join_all(injecting).await?;
     round.pause(plan.length.saturating_sub(round.recorder.now())).await;

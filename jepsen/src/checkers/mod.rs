@@ -46,6 +46,7 @@ pub static ALL: &[&Checker] = &[
     &backups::CHECKER,
     &restores::CHECKER,
     &orders::CHECKER,
+    &expectations::MEMBERS,
     &availability::CHECKER,
     &readiness::CHECKER,
     &expectations::CHECKER,

@@ -238,26 +238,6 @@ impl Cluster {
         Ok(())
     }
 
-    /// Starts a master and waits until it serves or exits; false when it exits within `limit`.
-    ///
-    /// # Errors
-    /// When the process cannot be started.
-    pub async fn try_launch(&self, index: usize, limit: Duration) -> Result<bool> {
-        let mut command = self.command(index, &Build::current());
-        let mut process = self.spawn_master(index, &mut command)?;
-
-        let begun = Instant::now();
-        let mut tick = tokio::time::interval(Duration::from_millis(20));
-        while begun.elapsed() < limit && !self.is_ready(index).await {
-            if !process.runs() {
-                return Ok(false);
-            }
-            tick.tick().await;
-        }
-        *self.processes[index].lock() = Some(process);
-        Ok(true)
-    }
-
     fn spawn_master(&self, index: usize, command: &mut Command) -> Result<Process> {
         let log = self.log(&name(index));
         Process::start(command, &log, |command| self.site.spawn(Some(index), command))

@@ -1,4 +1,4 @@
-//! Disk faults: loss of power and of what was not synced, slow syncs, full disks, flipped bits.
+//! Disk faults: loss of power and of what was not synced, slow syncs, full disks.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use rand::{Rng, SeedableRng};
 
 use super::nemesis::{Fault, Layer, Nemesis, Requirement};
 use super::target::{Target, names};
-use crate::cluster::disk::{Disk, FlippedBit};
+use crate::cluster::disk::Disk;
 use crate::common::faults::Impact;
 use crate::round::Round;
 
@@ -91,23 +91,9 @@ pub static NEARLY_FULL: Nemesis = Nemesis {
     },
 };
 
-/// A bit flips.
-pub static BIT: Nemesis = Nemesis {
-    name: "bit-flip",
-    text: "one master is killed, a bit of its log or its tables flips, and it is started again",
-    layer: Layer::Process,
-    requires: Requirement::Disk,
-    lasts_ms: (100, 1000),
-    draw: |random, masters| disk(Target::draw_one(random, masters), DiskFault::Bit, random),
-};
-
-/// Endings of files in which a flipped bit matters: RocksDB's logs and tables.
-const ENDINGS: &[&str] = &[".log", ".sst"];
 /// After a compaction has found no space, RocksDB looks for it every 5 s, and fails checkpoints
 /// until then. A master shows no sign of that.
 const NO_SPACE_LINGERS: Duration = Duration::from_secs(6);
-/// A master that finds its disk damaged exits within this time.
-const EXIT_LIMIT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug)]
 enum DiskFault {
@@ -115,7 +101,6 @@ enum DiskFault {
     Slow { delay: Duration },
     Full,
     NearlyFull,
-    Bit,
 }
 
 struct FaultyDisks {
@@ -123,25 +108,21 @@ struct FaultyDisks {
     kind: DiskFault,
     random: StdRng,
     masters: BTreeSet<usize>,
-    flipped: Option<(usize, FlippedBit)>,
 }
 
 fn disk(target: Target, kind: DiskFault, random: &mut StdRng) -> Box<dyn Fault> {
     let random = StdRng::seed_from_u64(random.random());
-    Box::new(FaultyDisks { target, kind, random, masters: BTreeSet::new(), flipped: None })
+    Box::new(FaultyDisks { target, kind, random, masters: BTreeSet::new() })
 }
 
-fn disk_of(round: &Round, index: usize) -> Result<&Disk> {
+pub(super) fn disk_of(round: &Round, index: usize) -> Result<&Disk> {
     round.cluster.disk(index).context("a master without a simulated disk")
 }
 
 impl Fault for FaultyDisks {
     fn prepare<'a>(&'a mut self, round: &'a Round) -> BoxFuture<'a, Impact> {
         async {
-            self.masters = match self.kind {
-                DiskFault::Bit => self.target.resolve_if_all_vote(round).await,
-                _ => self.target.resolve(round).await,
-            };
+            self.masters = self.target.resolve(round).await;
             let names = names(&self.masters);
             let text = match self.kind {
                 DiskFault::Power { kept_percent: 0 } => format!("power of {names}"),
@@ -149,7 +130,6 @@ impl Fault for FaultyDisks {
                 DiskFault::Slow { delay } => format!("syncs of {names} {delay:?} late"),
                 DiskFault::Full => format!("disk of {names} full"),
                 DiskFault::NearlyFull => format!("disk of {names} nearly full"),
-                DiskFault::Bit => format!("a bit of {names}"),
             };
 
             let mut impact = Impact::down(text, self.masters.clone());
@@ -174,7 +154,7 @@ impl Fault for FaultyDisks {
             for index in self.masters.clone() {
                 let disk = disk_of(round, index)?;
                 match self.kind {
-                    DiskFault::Power { .. } | DiskFault::Bit => round.cluster.kill(index)?,
+                    DiskFault::Power { .. } => round.cluster.kill(index)?,
                     DiskFault::Slow { delay } => disk.set_sync_delay(delay),
                     DiskFault::Full => disk.set_full(true),
                     DiskFault::NearlyFull => disk.set_nearly_full(true),
@@ -201,11 +181,6 @@ impl Fault for FaultyDisks {
                     DiskFault::Slow { .. } => disk.set_sync_delay(Duration::ZERO),
                     DiskFault::Full => disk.set_full(false),
                     DiskFault::NearlyFull => disk.set_nearly_full(false),
-                    DiskFault::Bit => {
-                        let flipped = disk.flip_bit(&mut self.random, ENDINGS);
-                        start_damaged(round, index, flipped.as_ref()).await?;
-                        self.flipped = flipped.map(|flipped| (index, flipped));
-                    }
                 }
             }
             if let DiskFault::Full = self.kind {
@@ -216,37 +191,8 @@ impl Fault for FaultyDisks {
         .boxed()
     }
 
-    /// Waits until the masters vote again: they may have had to rejoin. A flipped bit that was not
-    /// noticed by then is restored. It could cost the member's data at any later time, perhaps
-    /// together with another's, which no majority survives.
+    /// Waits until the masters vote again: they may have had to rejoin.
     fn recovered<'a>(&'a self, round: &'a Round, limit: Duration) -> BoxFuture<'a, bool> {
-        async move {
-            let votes = round.cluster.wait_voters(&self.masters, limit).await;
-            let Some((index, flipped)) = &self.flipped else { return votes };
-            restart_with_bit_restored(round, *index, flipped).is_ok()
-                && votes
-                && round.has_recovered(*index, limit).await
-                && round.cluster.wait_voter(*index, limit).await
-        }
-        .boxed()
+        round.cluster.wait_voters(&self.masters, limit).boxed()
     }
-}
-
-/// Starts a master on a disk with a flipped bit. Where the bit matters, the master rejoins the
-/// cluster. When it exits instead, the bit is restored, as if the disk had been copied from a good
-/// one.
-async fn start_damaged(round: &Round, index: usize, flipped: Option<&FlippedBit>) -> Result<()> {
-    let Some(flipped) = flipped else { return round.cluster.launch(index) };
-    if round.cluster.try_launch(index, EXIT_LIMIT).await? {
-        return Ok(());
-    }
-    restart_with_bit_restored(round, index, flipped)
-}
-
-/// A master that keeps running would keep the bit: the kernel and RocksDB read ahead in its open
-/// files, and it checks those blocks only when it needs them.
-fn restart_with_bit_restored(round: &Round, index: usize, flipped: &FlippedBit) -> Result<()> {
-    round.cluster.kill(index)?;
-    disk_of(round, index)?.restore_bit(flipped);
-    round.cluster.launch(index)
 }

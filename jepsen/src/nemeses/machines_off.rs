@@ -37,7 +37,7 @@ struct MachinesOff {
 
 /// A stopped container is silent by itself. On loopback, a killed master's ports refuse
 /// connections.
-fn set_off(round: &Round, masters: BTreeSet<usize>) {
+pub(super) fn set_off(round: &Round, masters: BTreeSet<usize>) {
     if let Some(links) = round.cluster.site().links() {
         *links.off.lock() = masters;
     }

@@ -11,6 +11,7 @@ mod install;
 mod join;
 mod kill;
 mod machines_off;
+pub mod member_update;
 pub mod nemesis;
 mod packets;
 mod partitions;
@@ -22,6 +23,7 @@ mod target;
 mod unplug;
 mod upgrade;
 
+pub use data_loss::damage;
 use nemesis::Nemesis;
 
 pub static ALL: &[&Nemesis] = &[
@@ -40,7 +42,10 @@ pub static ALL: &[&Nemesis] = &[
     &disks::STUCK,
     &disks::FULL,
     &disks::NEARLY_FULL,
-    &disks::BIT,
+    &damage::BIT,
+    &damage::STATES,
+    &damage::BESIDE_OFF,
+    &damage::BESIDE_FULL,
     &partitions::HALVES,
     &partitions::BRIDGE,
     &partitions::ONE_WAY,
@@ -60,14 +65,25 @@ pub static ALL: &[&Nemesis] = &[
     &replace::NEMESIS,
     &join::NEMESIS,
     &demote::NEMESIS,
+    &member_update::NEMESIS,
     &compaction::NEMESIS,
     &backup::NEMESIS,
 ];
 
 /// The nemeses that `--sample` leaves out: each would fill half of its round, or is there for a
 /// check of durations.
-pub const BEYOND_SAMPLE: [&str; 6] =
-    ["disk-loss", "nearly-full", "pause-followers", "pause-long", "replace", "unmounted"];
+pub const BEYOND_SAMPLE: [&str; 10] = [
+    "damage-and-full",
+    "damage-and-off",
+    "damaged-states",
+    "disk-loss",
+    "member-update",
+    "nearly-full",
+    "pause-followers",
+    "pause-long",
+    "replace",
+    "unmounted",
+];
 
 /// Finds a nemesis by its name.
 pub fn find(name: &str) -> Option<&'static Nemesis> {

@@ -98,10 +98,20 @@ impl Round {
         property: &'static str,
         check: impl Future<Output = anyhow::Result<()>>,
     ) {
+        self.expect_of("expectations", property, check).await;
+    }
+
+    /// As [`Self::expect`], for the checker of this name.
+    pub async fn expect_of(
+        &self,
+        checker: &'static str,
+        property: &'static str,
+        check: impl Future<Output = anyhow::Result<()>>,
+    ) {
         let process = self.recorder.process();
         let call = Call {
             process,
-            workload: "expectations",
+            workload: checker,
             f: property,
             key: String::new(),
             input: Value::Null,

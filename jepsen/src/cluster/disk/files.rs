@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use rand::Rng;
 use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
 
 /// Names a file or directory.
 pub(super) type InodeNumber = u64;
@@ -312,44 +313,28 @@ impl Files {
         self.sweep();
     }
 
-    /// Flips one bit in a file whose name has one of these endings. Returns the file, the bit and
-    /// the name.
-    pub(super) fn flip(
-        &mut self,
-        random: &mut StdRng,
-        endings: &[&str],
-    ) -> Option<(InodeNumber, usize, String)> {
-        let mut candidates: Vec<(InodeNumber, String)> = Vec::new();
-        for inode in self.inodes.values() {
-            let Body::Directory(directory) = &inode.body else { continue };
+    /// Flips one bit in a file below this path whose name has one of these endings, if there is one.
+    pub(super) fn flip(&mut self, random: &mut StdRng, path: &[&str], endings: &[&str]) {
+        let top = path.iter().try_fold(ROOT, |parent, name| {
+            self.directory(parent).ok()?.names.get(OsStr::new(name)).copied()
+        });
+        let mut open = Vec::from_iter(top);
+        let mut candidates = Vec::new();
+        while let Some(parent) = open.pop() {
+            let Ok(directory) = self.directory(parent) else { continue };
             for (name, number) in &directory.names {
-                let name = name.to_string_lossy().into_owned();
-                let fits = endings.iter().any(|ending| name.ends_with(ending));
-                if fits && self.inodes.get(number).is_some_and(|inode| inode.used_bytes() > 0) {
-                    candidates.push((*number, name));
+                open.push(*number);
+                let used_bytes = self.get(*number).map_or(0, Inode::used_bytes);
+                let name = name.to_string_lossy();
+                if used_bytes > 0 && endings.iter().any(|ending| name.ends_with(ending)) {
+                    candidates.push((*number, used_bytes));
                 }
             }
         }
-        if candidates.is_empty() {
-            return None;
-        }
-
-        let (number, name) = candidates.swap_remove(random.random_range(0..candidates.len()));
-        let bit = random.random_range(0..self.get(number).ok()?.used_bytes() * 8);
-        let content = self.content_mut(number).ok()?;
-        content.flip(bit);
-        Some((number, bit, name))
-    }
-
-    /// The byte that holds a bit.
-    pub(super) fn byte(&self, number: InodeNumber, bit: usize) -> Option<u8> {
-        self.read(number, bit as u64 / 8, 1).ok()?.first().copied()
-    }
-
-    /// Flips a bit of a file, if the file still exists.
-    pub(super) fn flip_back(&mut self, number: InodeNumber, bit: usize) {
-        if let Ok(content) = self.content_mut(number) {
-            content.flip(bit);
+        if let Some((number, used_bytes)) = candidates.choose(random)
+            && let Ok(content) = self.content_mut(*number)
+        {
+            content.flip(random.random_range(0..used_bytes * 8));
         }
     }
 

@@ -21,16 +21,6 @@ pub struct Disk {
     session: Option<BackgroundSession>,
 }
 
-/// A bit that was flipped.
-#[derive(Clone, Debug)]
-pub struct FlippedBit {
-    number: u64,
-    bit: usize,
-    byte: Option<u8>,
-    /// The file's name.
-    pub name: String,
-}
-
 impl Disk {
     /// Checks whether this machine can mount one.
     ///
@@ -77,19 +67,10 @@ impl Disk {
         self.state.files.lock().nearly_full = nearly_full;
     }
 
-    /// Flips a bit in a file whose name has one of these endings. No process may use the disk.
-    pub fn flip_bit(&self, random: &mut StdRng, endings: &[&str]) -> Option<FlippedBit> {
-        let mut files = self.state.files.lock();
-        let (number, bit, name) = files.flip(random, endings)?;
-        Some(FlippedBit { number, bit, byte: files.byte(number, bit), name })
-    }
-
-    /// Flips a bit back, unless its byte was overwritten meanwhile. No process may use the disk.
-    pub fn restore_bit(&self, flipped: &FlippedBit) {
-        let mut files = self.state.files.lock();
-        if files.byte(flipped.number, flipped.bit) == flipped.byte {
-            files.flip_back(flipped.number, flipped.bit);
-        }
+    /// Flips a bit in one of RocksDB's logs or tables below a directory, if there is one. The
+    /// kernel's cache of an open file keeps the old bit.
+    pub fn flip_bit(&self, random: &mut StdRng, directory: &[&str]) {
+        self.state.files.lock().flip(random, directory, &[".log", ".sst"]);
     }
 }
 
@@ -104,7 +85,6 @@ impl Drop for Disk {
 #[cfg(test)]
 mod tests {
     use std::fs::{self, File};
-    use std::os::unix::fs::FileExt;
 
     use rustix::fs::{AtFlags, CWD, linkat};
 
@@ -132,40 +112,20 @@ mod tests {
         linkat(&file, "", CWD, &third, AtFlags::EMPTY_PATH).expect("a third name");
     }
 
-    /// Why a master is restarted when its bit is restored.
     #[test]
-    fn an_open_file_keeps_a_flipped_bit_that_the_kernel_has_read_ahead() {
+    fn one_bit_flips_in_a_table_below_the_directory() {
         let directory = tempfile::tempdir().expect("a directory");
         let Some(disk) = mounted(directory.path()) else { return };
-        let path = disk.directory().join("table.sst");
-        let sound = [1; 4096];
-        fs::write(&path, sound).expect("written");
-        let flipped = disk.flip_bit(&mut seeded(1, "disk"), &[".sst"]).expect("a file to damage");
-        let file = File::open(&path).expect("readable");
-        file.read_exact_at(&mut [0], 0).expect("one byte");
-        disk.restore_bit(&flipped);
-
-        let mut read = [0; 4096];
-        file.read_exact_at(&mut read, 0).expect("all bytes");
-        assert_ne!(read, sound);
-        drop(file);
-        assert_eq!(fs::read(&path).expect("readable"), sound);
-    }
-
-    #[test]
-    fn a_flipped_bit_is_restored_unless_overwritten() {
-        let directory = tempfile::tempdir().expect("a directory");
-        let Some(disk) = mounted(directory.path()) else { return };
-        let path = disk.directory().join("table.sst");
-        let flip = || disk.flip_bit(&mut seeded(1, "disk"), &[".sst"]).expect("a file to damage");
-        fs::write(&path, b"sound").expect("written");
-        let flipped = flip();
-        assert_ne!(fs::read(&path).expect("readable"), b"sound");
-        disk.restore_bit(&flipped);
-        assert_eq!(fs::read(&path).expect("readable"), b"sound");
-        let flipped = flip();
-        fs::write(&path, b"other").expect("written anew");
-        disk.restore_bit(&flipped);
-        assert_eq!(fs::read(&path).expect("readable"), b"other");
+        let paths = ["state/1/table.sst", "state/1/OPTIONS", "log/table.sst"]
+            .map(|name| disk.directory().join(name));
+        for path in &paths {
+            fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+            fs::write(path, [0xff; 64]).expect("written");
+        }
+        disk.flip_bit(&mut seeded(1, "disk"), &["state"]);
+        let zeros = paths.map(|path| {
+            fs::read(path).expect("readable").iter().map(|byte| byte.count_zeros()).sum::<u32>()
+        });
+        assert_eq!(zeros, [1, 0, 0]);
     }
 }

@@ -1,5 +1,6 @@
 //! Nemeses that take data from masters' disks.
 
+pub mod damage;
 mod directory;
 pub(super) mod mixed;
 pub(super) mod rollback;
