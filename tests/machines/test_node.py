@@ -371,6 +371,24 @@ class Volumes(Case):
         if chosen() != "crio":
             self.assertNotIn("View", nodes.shell("n1", f"{CTR} snapshots list"))
 
+    @needs_containerd
+    def test_a_retry_protects_the_view_of_an_image_from_garbage_collection(self) -> None:
+        waiting = container("until [ -e /go ]; do sleep 0.1; done", name="init", volumeMounts=[mount("v")])
+        found = self.start("view", container(volumeMounts=[mount("v")]), initContainers=[waiting],
+                           volumes=[{"name": "v", "image": {"reference": "pause:1"}}],
+                           until=lambda found: any("running" in it["state"] for it in found["status"].get("initContainerStatuses", [])))
+        view = f"/var/lib/kubelet/pods/{found['metadata']['uid']}/image-volumes/v"
+        if view not in nodes.shell("n1", f"{CTR} snapshots list"):
+            self.skipTest("this containerd mounts image volumes itself")
+        # As after an attempt that has mounted the view, and failed to label it.
+        nodes.shell("n1", f"{CTR} snapshots label {view} containerd.io/gc.root=")
+        self.assertNotIn("gc.root", nodes.shell("n1", f"{CTR} snapshots info {view}"))
+        nodes.kubectl("exec", "view", "-c", "init", "--", "touch", "/go")
+        nodes.until("pods/view", holds)
+        self.assertIn("gc.root", nodes.shell("n1", f"{CTR} snapshots info {view}"))
+        nodes.call("DELETE", "pods/view")
+        self.wait_until_gone(found)
+
     def expire(self, node, note, time):
         """Backdates a volume's deletion until the agent has acted: the provisioner writes the time anew with each try to free the volume."""
         def is_gone():

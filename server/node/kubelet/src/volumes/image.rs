@@ -1,5 +1,5 @@
-//! Image volumes with a containerd whose CRI lacks them, or their sub-paths: `ctr` mounts a
-//! read-only view of the image.
+//! Image volumes for an older containerd, which cannot mount an image, or a `subPath` of one, by
+//! CRI. The agent mounts a read-only view of the image with `ctr` instead.
 
 use std::fs;
 
@@ -15,16 +15,12 @@ pub async fn mount(flags: &Flags, image_id: &str, dirs: &PodDirs, name: &str) ->
     if !mounts::is_mounted(&path)? {
         fs::create_dir_all(&path)?;
         program::run(program::ctr(flags).args(["images", "mount", image_id]).arg(&path)).await?;
-        // The view's lease ends after a day. As a root of containerd's garbage collector it lives
-        // as long as the pod.
-        program::run(
-            program::ctr(flags)
-                .args(["snapshots", "label"])
-                .arg(&path)
-                .arg("containerd.io/gc.root=pod"),
-        )
-        .await?;
     }
+
+    // The view's lease ends after a day. As a root of containerd's garbage collector it lives as
+    // long as the pod. A view that is mounted may lack the label, if an earlier attempt failed.
+    let label = "containerd.io/gc.root=pod";
+    program::run(program::ctr(flags).args(["snapshots", "label"]).arg(&path).arg(label)).await?;
     Ok(Volume { path, read_only: true, relabel: false })
 }
 
