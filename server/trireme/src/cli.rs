@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
+use trireme_process::log_output::{self, LogOutput};
 
 use crate::log_fields::LogFields;
 
@@ -90,6 +91,21 @@ enum Command {
     Local(trireme_local::Args),
 }
 
+impl Command {
+    /// Whether it serves others until it is stopped.
+    fn is_server(&self) -> bool {
+        matches!(
+            self,
+            Self::Server(_)
+                | Self::Etcd(_)
+                | Self::Dev(_)
+                | Self::FrontDoor(_)
+                | Self::Agent(_)
+                | Self::Network(_)
+        )
+    }
+}
+
 fn command() -> clap::Command {
     crate::help::extend(Cli::command())
 }
@@ -98,11 +114,13 @@ fn command() -> clap::Command {
 pub fn run() -> Result<()> {
     let line: Vec<_> = std::env::args_os().collect();
     if let Some(program) = trireme_envtest::program(&line) {
+        log_output::never_block();
         start_logging(std::env::var("TRIREME_LOG").as_deref().unwrap_or(DEFAULT_LOG), false);
         trireme_process::open_files::raise_limit();
         return block_on(program);
     }
     if let Some(args) = trireme_etcd_command::Args::of_program(&line) {
+        log_output::never_block();
         return block_on(trireme_etcd_command::run(args, start_logging));
     }
 
@@ -110,6 +128,9 @@ pub fn run() -> Result<()> {
     let merged = crate::settings::merge(&root, line)?;
     let cli = Cli::from_arg_matches(&root.get_matches_from(merged.line))?;
 
+    if cli.command.is_server() {
+        log_output::never_block();
+    }
     // The log of a rehearsal's master would hide its report.
     let is_quiet = matches!(cli.command, Command::Import(_)) && cli.log == DEFAULT_LOG;
     // etcd's own flags configure its log.
@@ -187,7 +208,7 @@ fn start_logging(filter: &str, json: bool) {
         .unwrap_or_else(|_| EnvFilter::new("info"));
     let builder = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| LogOutput)
         .with_ansi(false);
     if json {
         builder.json().with_span_list(false).init()

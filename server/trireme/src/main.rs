@@ -18,6 +18,8 @@ mod static_glibc;
 use std::io::Write;
 use std::process::ExitCode;
 
+use trireme_process::log_output;
+
 fn main() -> ExitCode {
     allocators::disable_huge_pages();
     if let Some(code) = trireme_node_network::run_cni_plugin().or_else(trireme_agent::run_watchdog)
@@ -31,10 +33,11 @@ fn main() -> ExitCode {
     static_glibc::use_builtin_name_services();
     trireme_process::heap::PURGE.get_or_init(|| allocators::purge);
     trireme_pki::tls::install_provider();
+    std::panic::set_hook(Box::new(log_output::report_panic));
     panic_boundary::install_hook();
 
     let Err(error) = cli::run() else { exit(0) };
-    let _ = writeln!(std::io::stderr().lock(), "trireme: {error:#}");
+    log_output::write_line(&format!("trireme: {error:#}"));
     let is_removed = error.is::<trireme_master::Removed>();
     exit(if is_removed { trireme_master::Removed::EXIT_STATUS } else { 1 })
 }

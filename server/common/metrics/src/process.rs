@@ -10,7 +10,7 @@ use prometheus_client::metrics::gauge::ConstGauge;
 use prometheus_client::registry::Registry;
 use serde::{Deserialize, Serialize};
 use trireme_pki::certificates::ActiveCertificates;
-use trireme_process::units;
+use trireme_process::{log_output, units};
 
 /// What the kernel counts for this process; 0 where it does not say.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -128,6 +128,11 @@ impl Collector for ProcessMetrics {
             ConstCounter::new(part.panics())
                 .encode(panics.encode_family(&[("part", part.name())])?)?;
         }
+
+        let help = log_output::DROPPED_LINES_HELP;
+        let name = "trireme_log_dropped_lines";
+        let dropped = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        ConstCounter::new(log_output::dropped_lines()).encode(dropped)?;
 
         let help = "The build that runs";
         let mut build =

@@ -8,6 +8,7 @@ pub mod config_file;
 pub mod confirmation;
 pub mod heap;
 pub mod log_filter;
+pub mod log_output;
 pub mod memory_limit;
 pub mod open_files;
 pub mod private_output;

@@ -13,6 +13,7 @@ use trireme_metrics::process;
 use trireme_node_metrics::{Counter, Histogram, Page, Source};
 use trireme_pki::certificates::CertificateInfo;
 use trireme_process::clock::now_us;
+use trireme_process::log_output;
 
 /// client-go's buckets, in seconds.
 const REQUEST_BOUNDS: &[f64] =
@@ -65,6 +66,12 @@ pub fn write(page: &mut Page) {
         let help = "Panics that failed one request or one object, and did not stop the process";
         page.counter("trireme_panics_total", help, &[("part", part.name())], part.panics() as f64);
     }
+    page.counter(
+        "trireme_log_dropped_lines_total",
+        log_output::DROPPED_LINES_HELP,
+        &[],
+        log_output::dropped_lines() as f64,
+    );
     REQUESTS.write(page);
     REQUEST_TIMES.write(page);
 }

@@ -1,7 +1,8 @@
 //! Processes under systemd (notifications, restarts, the sandbox of the units) and at a terminal.
 
 use std::io::{ErrorKind, Read, Write};
-use std::os::unix::net::UnixDatagram;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -20,9 +21,13 @@ struct Unit(Child);
 
 impl Unit {
     fn start(command_line: &[String], notify: &Path) -> Result<Self> {
+        Self::logging_to(Stdio::null(), command_line, notify)
+    }
+
+    fn logging_to(log: Stdio, command_line: &[String], notify: &Path) -> Result<Self> {
         let mut command = Command::new(&command_line[0]);
         command.args(&command_line[1..]).env("NOTIFY_SOCKET", notify);
-        Ok(Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?))
+        Ok(Self(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?))
     }
 
     fn stop(&self) -> Result<()> {
@@ -116,6 +121,43 @@ fn systemd_unit_may_write_data_certificates_and_backups() -> Result<()> {
         ensure!(service.may_write(path), "{path} is read-only");
     }
     ensure!(!service.may_write("/usr/local/bin") && !service.may_write("/etc/trireme/server.yaml"));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_serves_while_nobody_reads_its_log() -> Result<()> {
+    let cluster = Cluster::up(1, 0)?;
+    let line = command_line(&cluster, "m1")?;
+    cluster.local(&["stop", "m1"])?;
+
+    // The socket of a journal that has stopped reading.
+    let (mut journal, mut log) = UnixStream::pair()?;
+    log.set_nonblocking(true)?;
+    let unread: usize = std::iter::from_fn(|| log.write(&[b'\n'; 4096]).ok()).sum();
+    log.set_nonblocking(false)?;
+
+    let path = cluster.dir().join("notify");
+    let socket = UnixDatagram::bind(&path)?;
+    socket.set_read_timeout(Some(TIMEOUT))?;
+    let mut master = Unit::logging_to(OwnedFd::from(log).into(), &line, &path)?;
+    wait_for_notification(&socket, &["READY=1", "m1 serves"])?;
+    let client = cluster.client(0).await?;
+    let namespace = serde_json::json!({"metadata": {"name": "unlogged"}});
+    client.post("/api/v1/namespaces", &namespace).await?.ok()?;
+
+    let metrics = String::from_utf8(client.get("/metrics").await?.body.to_vec())?;
+    let dropped =
+        metrics.lines().find_map(|line| line.strip_prefix("trireme_log_dropped_lines_total "));
+    assert!(dropped.context("no metric")?.parse::<u64>()? > 0);
+
+    // Once the journal reads again, it gets the lines up to the last.
+    journal.set_read_timeout(Some(TIMEOUT))?;
+    journal.read_exact(&mut vec![0; unread])?;
+    master.stop()?;
+    let mut lines = String::new();
+    journal.read_to_string(&mut lines)?;
+    assert!(lines.contains("trireme_master::serve: stopped\n"), "{lines}");
+    assert!(master.0.wait()?.success());
     Ok(())
 }
 
