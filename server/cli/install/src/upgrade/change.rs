@@ -63,7 +63,7 @@ pub fn check(installation: &mut Installation, bundle: &SettingsBundle) -> Result
     for directory in bundle.values.get("backup-to").into_iter().flatten() {
         ensure!(
             !location::is_missing(directory),
-            "it has no {directory}: create that for the user trireme"
+            "the directory {directory} does not exist: create it for the user trireme"
         );
     }
     location::variables_after(&bundle.values, &bundle.variables)?;
@@ -79,7 +79,7 @@ pub fn write_keyring(text: &str) -> Result<()> {
     let next = Keyring::parse(text, "the new secrets.key")?;
     ensure!(
         is_successor(&next, &present)?,
-        "its secrets.key is ahead of that of the command's machine, and stays: run the command on this master"
+        "this master keeps its secrets.key, which is newer than the command's: run the command on this master"
     );
 
     next.wrap_like(&present);

@@ -13,12 +13,12 @@ use crate::context::Context;
 /// Administrators, and the masters, which have authorized their client already.
 const TRUSTED_GROUPS: [&str; 3] = ["system:masters", "trireme:masters", "trireme:replicas"];
 
-/// Checks a request for a path that begins with `first`.
+/// Checks a request, by the first segment of its path.
 pub async fn check(
     context: &Context,
     certificate: Option<Identity>,
     headers: &HeaderMap,
-    first: &str,
+    first_segment: &str,
 ) -> Result<(), Refusal> {
     let spec = match certificate {
         Some((_, groups))
@@ -33,10 +33,11 @@ pub async fn check(
         None => bearer(context, headers).await?,
     };
 
-    let (verb, subresources): (_, &[&str]) = match first {
-        "stats" | "metrics" => ("get", &[first]),
+    // The subresources follow the table in Kubernetes' "Kubelet authentication/authorization".
+    let (verb, subresources): (_, &[&str]) = match first_segment {
+        "stats" | "metrics" => ("get", &[first_segment]),
         "logs" => ("get", &["log"]),
-        "pods" | "healthz" | "configz" => ("get", &[first, "proxy"]),
+        "pods" | "healthz" | "configz" => ("get", &[first_segment, "proxy"]),
         "runningpods" => ("get", &["pods", "proxy"]),
         // Whatever the method: a WebSocket begins with GET.
         "exec" | "attach" | "portForward" | "trireme" => ("create", &["proxy"]),
