@@ -8,9 +8,12 @@ use futures::FutureExt;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt;
 use rustix::process::Signal;
-use serde_json::json;
+use serde_json::{Value, json};
+use tests_e2e::build::PREVIOUS_LEVEL;
 use tests_e2e::{Client, Cluster};
 use tokio::task::JoinSet;
+
+use crate::backups::wait_for_answer;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 /// client-go's limit.
@@ -185,4 +188,76 @@ async fn master_without_quorum_ends_watches_and_answers_503() -> Result<()> {
         503
     );
     cluster.client(0).await?.get(&format!("{CONFIG_MAPS}?resourceVersion=0")).await?.ok()
+}
+
+/// Makes the cluster forget all request ids. A record has its object's key, so few long ones do.
+async fn fill_request_table(client: &Client) -> Result<()> {
+    const TABLE_BYTES: usize = 32 << 20;
+    const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+    let name = "x".repeat(60_000);
+    client.post(ROLES, &json!({"metadata": {"name": name}})).await?.ok()?;
+    let path = format!("{ROLES}/{name}");
+    for number in 0..TABLE_BYTES / name.len() + 10 {
+        let client = client.clone().with_request_id(&format!("filler-{number}"));
+        client.merge(&path, &json!({})).await?.ok()?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_master_that_wakes_applies_no_attempt_with_a_forgotten_id() -> Result<()> {
+    let cluster = Cluster::up(3, 0)?;
+    let leader = cluster.leader().await?;
+    let paused = (leader + 1) % 3;
+    let at_level = |status: &Value| status["clusterLevel"].as_u64() > Some(PREVIOUS_LEVEL.into());
+    wait_for_answer(&cluster, paused, "/trireme/standing", at_level).await?;
+    let object = json!({"metadata": {"generateName": "once-", "labels": {"once": "yes"}}});
+    let count = async || -> Result<usize> {
+        let path = format!("{CONFIG_MAPS}?labelSelector=once");
+        let found = cluster.client(leader).await?.get(&path).await?.success()?;
+        Ok(found["items"].as_array().context("a list")?.len())
+    };
+
+    let first = cluster.client(paused).await?;
+    first.get("/readyz").await?;
+    cluster.signal(&format!("m{}", paused + 1), Signal::STOP)?;
+    let late = tokio::spawn({
+        let object = object.clone();
+        async move { first.with_request_id("once").post(CONFIG_MAPS, &object).await }
+    });
+    let client = cluster.client(leader).await?;
+    let second = client.clone().with_request_id("once");
+    second.post(CONFIG_MAPS, &object).await?.ok()?;
+    fill_request_table(&client).await?;
+    cluster.signal(&format!("m{}", paused + 1), Signal::CONT)?;
+
+    // It has the first outcome if it finds the record in time. Any other answer is no success.
+    let answer = late.await?.map(|reply| reply.status);
+    cluster.client(paused).await?.get(CONFIG_MAPS).await?;
+    assert_eq!(count().await?, 1, "{answer:?}");
+
+    second.post(CONFIG_MAPS, &object).await?.ok()?;
+    assert_eq!(count().await?, 2, "the pause was too short for the cluster to forget the id");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn masters_tell_front_doors_whom_the_leader_does_not_hear() -> Result<()> {
+    const REPORT: &str = "/trireme/masters?silence";
+    let cluster = Cluster::up(3, 0)?;
+    let leader = cluster.leader().await?;
+    let paused = wait_for_answer(&cluster, leader, REPORT, |_| true).await?["id"].clone();
+    cluster.signal(&format!("m{}", leader + 1), Signal::STOP)?;
+
+    let is_only_silent = |report: &Value| {
+        let members = report["members"].as_array().into_iter().flatten();
+        let silent = members.filter(|member| member["silentMilliseconds"].as_u64() >= Some(2000));
+        silent.map(|member| &member["id"]).eq([&paused])
+    };
+    for other in [(leader + 1) % 3, (leader + 2) % 3] {
+        let report = wait_for_answer(&cluster, other, REPORT, is_only_silent).await?;
+        assert!(report["id"].is_u64() && report["id"] != paused, "{report}");
+        assert!(report["electionTimeoutMilliseconds"].as_u64() > Some(0), "{report}");
+    }
+    cluster.signal(&format!("m{}", leader + 1), Signal::CONT)
 }

@@ -443,3 +443,33 @@ async fn a_grantee_that_fills_the_store_in_a_burst_is_refused_alone() -> Result<
     queue.put("/queue/again", vec![0; 100_000]).await?;
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lease_stays_its_creators_whoever_attaches_keys() -> Result<()> {
+    let cluster = Cluster::up(1, 0)?;
+    let rest = cluster.client(0).await?;
+    let worker = grantee(&cluster, "worker", "/workers/*").await?;
+    let sibling = grantee(&cluster, "sibling", "/workers/*").await?;
+    let scheduler = grantee(&cluster, "scheduler", "/*").await?;
+    let lease = worker.grant_lease(600).await?.id;
+    let attach = async |client: &api_client::Client, key: &'static str| {
+        let put = v1::op::Op::Put(v1::PutOp { key: key.into(), lease, ..Default::default() });
+        let then = vec![v1::Op { op: Some(put) }];
+        client.txn(v1::TxnRequest { then, ..Default::default() }).await
+    };
+    let renew = async |client: &api_client::Client| {
+        client.renew_lease(lease).await.map(drop).map_err(|error| error.code())
+    };
+
+    attach(&scheduler, "/assignments/1").await?;
+    attach(&worker, "/workers/1").await?;
+    assert_eq!(renew(&worker).await, Ok(()));
+    assert_eq!(renew(&sibling).await, Err(Some(Code::PermissionDenied)));
+
+    set_rules(&rest, "worker", &vec![("/workers/*", &[READ])]).await?;
+    assert_eq!(renew(&worker).await, Err(Some(Code::PermissionDenied)));
+    set_rules(&rest, "worker", &vec![("/elsewhere/*", &[WRITE])]).await?;
+    assert_eq!(renew(&worker).await, Ok(()));
+    assert_eq!(worker.revoke_lease(lease).await?.deleted, 2);
+    Ok(())
+}

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use api_client::{Client, Config, Error, Freshness, Options, Tls, v1};
+use rustix::process::Signal;
+use serde_json::json;
 use tests_e2e::cluster::Cluster;
 
 /// A client of some masters, by their index.
@@ -254,5 +256,77 @@ async fn watch_resumes_at_another_master(cluster: &Cluster, all: &Client) -> Res
         }
     }
     assert_eq!(writer.await??, seen);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_transaction_that_only_reads_writes_nothing() -> Result<()> {
+    const READS: u64 = 200;
+    let cluster = Cluster::up(1, 0)?;
+    let client = client(&cluster, &[0])?;
+    let written = client.put("/queue/1", "job").await?;
+    let keys = Some(v1::KeyRange { start: "/queue/1".into(), end: None });
+    let operand = Some(v1::compare::Operand::Version(0));
+    let range = v1::op::Op::Range(v1::RangeOp { keys: keys.clone(), limit: 1 });
+    let read = v1::TxnRequest {
+        compares: vec![v1::Compare { keys, operand, ..Default::default() }],
+        then: Vec::new(),
+        otherwise: vec![v1::Op { op: Some(range) }],
+    };
+
+    let before = client.cluster_status().await?.last_index;
+    for _ in 0..READS {
+        let response = client.txn(read.clone()).await?;
+        let Some(v1::op_result::Result::Range(found)) = &response.results[0].result else {
+            bail!("no range: {response:?}");
+        };
+        assert!(!response.succeeded && response.revision >= written);
+        assert_eq!(found.entries[0].value, "job");
+    }
+    // The controllers of a new cluster write a little.
+    let entries = client.cluster_status().await?.last_index - before;
+    assert!(entries < READS, "{entries} log entries");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_of_objects_from_0_begins_with_the_latest_state() -> Result<()> {
+    const MAPS: &str = "/api/v1/namespaces/default/configmaps";
+    const CREATED: usize = 50;
+    let cluster = Cluster::up(3, 0)?;
+    let leader = cluster.leader().await?;
+    let rest = cluster.client(leader).await?;
+    let follower = (leader + 1) % 3;
+    let lagging = client(&cluster, &[follower])?;
+    lagging.get("/connect", Freshness::Linearizable).await?;
+
+    cluster.signal(&format!("m{}", follower + 1), Signal::STOP)?;
+    for _ in 0..CREATED {
+        let map = json!({"metadata": {"generateName": "new-", "labels": {"new": "yes"}}});
+        rest.post(MAPS, &map).await?.ok()?;
+    }
+    let mut watch = lagging.watch_objects(v1::WatchObjectsRequest {
+        target: Some(v1::ObjectRef {
+            api_version: "v1".to_owned(),
+            resource: "configmaps".to_owned(),
+            ..Default::default()
+        }),
+        resource_version: "0".to_owned(),
+        label_selector: "new".to_owned(),
+        ..Default::default()
+    })?;
+    let initial = async {
+        let mut count = 0;
+        while watch.next().await?.r#type() != v1::object_event::Type::Bookmark {
+            count += 1;
+        }
+        anyhow::Ok(count)
+    };
+    // The request reaches the follower's socket during another round trip.
+    let wake = async {
+        rest.get(MAPS).await?.ok()?;
+        cluster.signal(&format!("m{}", follower + 1), Signal::CONT)
+    };
+    assert_eq!(tokio::try_join!(initial, wake)?.0, CREATED);
     Ok(())
 }
