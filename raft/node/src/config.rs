@@ -328,6 +328,13 @@ pub struct Autopilot {
     pub allows_even_voters: bool,
 }
 
+impl Autopilot {
+    /// Whether a member that lacks this many entries has caught up.
+    pub(crate) fn is_caught_up(&self, lag: u64) -> bool {
+        lag <= self.lag_entries
+    }
+}
+
 impl Default for Autopilot {
     fn default() -> Self {
         Self {

@@ -61,11 +61,13 @@ pub use config::{
 pub use environment::Hooks;
 pub use environment::exit::Exit;
 pub use maintenance::disk_space::disk_headroom_bytes;
-pub use members::admin::{AdminError, ClusterStatus, MemberStatus};
+pub use members::admin::AdminError;
 pub use members::feature_level::{FEATURE_LEVEL, Feature, FeatureLevels, OLDEST_LEVEL};
 pub use members::recover::{REVISION_BUMP, Survivor, inspect, recover};
 pub use members::removal::RejoinRefusal;
 pub use members::restore::{RestoreError, RestoredState, restore, restore_with_history};
+pub use members::status::{ClusterStatus, MemberStatus};
+pub use members::view::Liveness;
 pub use node::metrics::{Histogram, Metrics};
 pub use node::{Node, StateHash};
 pub use peer::certificates::certificate::{Certificate, MASTERS_GROUP, PEER_NAME, REPLICAS_GROUP};

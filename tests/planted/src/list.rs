@@ -115,6 +115,8 @@ bugs! {
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
     MarkedObjectsPanic, JEPSEN, "a handler, a controller, a scheduler plugin, a view and a pod's worker panic on marked objects";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";
+    UncommittedChangeAcknowledged, REAL, "a repeated change of a member is acknowledged by the uncommitted entry of its first attempt";
+    DeadMemberCountsAsAlive, REAL, "a new leader counts a member that has not answered it as alive";
     HistoryMissesWrite, HISTORY, "the history leaves out a creation now and then";
     HistoryKeepsNewVersion, HISTORY, "a change in the history keeps the version that it wrote, not the one that it replaced";
     UndoForgetsDependents, UNDO, "an undo restores a deleted owner without what the garbage collector took with it";

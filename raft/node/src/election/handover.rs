@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
+use raft_membership::MemberId;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use crate::election::observation::{Observation, OtherVoter};
+use crate::election::observation::Observation;
 use crate::election::successor::{self, Goal};
+use crate::members::view::MemberView;
 use crate::node::context::Context;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
@@ -20,7 +22,7 @@ use crate::raft::types::{NodeId, RaftMetrics};
 /// openraft's transfer would wait until the last entries have crossed that link. They are not
 /// committed, and are proposed again. The request follows an answer of the voter at once, so it
 /// finds the link working.
-pub(super) async fn across(context: &Context, same_side: &BTreeSet<NodeId>) -> Option<()> {
+pub(super) async fn across(context: &Context, same_side: &BTreeSet<MemberId>) -> Option<()> {
     let Context { raft, peers, .. } = context;
     let metrics = raft.metrics();
     let begun = Instant::now();
@@ -31,13 +33,12 @@ pub(super) async fn across(context: &Context, same_side: &BTreeSet<NodeId>) -> O
     let answering = || {
         let state = metrics.borrow_watched().clone();
         let seen = Observation::of(context, &state);
-        let is_across = |voter: &OtherVoter| !same_side.contains(&voter.id);
+        let is_across = |voter: &MemberView| !same_side.contains(&voter.id);
         let to = successor::choose(&seen, Goal::SoonestElection, is_across)?;
-        let voter = seen.others.iter().find(|voter| voter.id == to)?;
-        let address = state.membership_config.membership().get_node(&to)?.peer.clone();
-        let has_answered = peers.followers.get(to).answered > Some(begun);
+        let voter = seen.cluster.members.get(&to)?;
+        let has_answered = peers.followers.get(to.get()).answered > Some(begun);
         let is_ready = has_answered && state.vote == vote && seen.has_committed(voter);
-        is_ready.then_some((to, address, voter.matched))
+        is_ready.then_some((to.get(), voter.address.peer.clone(), voter.matched))
     };
     while answering().is_none() {
         timeout_at(begun + round * 2, peers.followers.answered.notified()).await.ok()?;
@@ -63,13 +64,17 @@ pub(crate) fn successor_at_shutdown(
     tried: &BTreeSet<NodeId>,
 ) -> Option<NodeId> {
     let seen = Observation::of(context, metrics);
-    let is_untried = |voter: &OtherVoter| !tried.contains(&voter.id);
+    let is_untried = |voter: &MemberView| !tried.contains(&voter.id.get());
     successor::choose(&seen, Goal::SoonestElection, is_untried)
         .or_else(|| successor::choose(&seen, Goal::SoonestElection, |_| true))
+        .map(MemberId::get)
 }
 
-/// The successor of a leader that is to stop voting, among the voters that could take its place.
-pub(crate) fn successor_among(context: &Context, candidates: &BTreeSet<NodeId>) -> Option<NodeId> {
+/// The successor among the voters that autopilot or an order allows.
+pub(crate) fn successor_among(
+    context: &Context,
+    candidates: &BTreeSet<MemberId>,
+) -> Option<MemberId> {
     let metrics = context.raft.metrics().borrow_watched().clone();
     let seen = Observation::of(context, &metrics);
     let choose = |goal| successor::choose(&seen, goal, |voter| candidates.contains(&voter.id));

@@ -8,8 +8,8 @@
 //! - The leader's `watchdog.rs` takes an `observation.rs` at every tick. `quorum_check.rs` says
 //!   whether it still has a quorum. `symptoms.rs` says what is wrong with it, and asks
 //!   `successor.rs` who would do better. `handover_policy` picks one symptom to act on.
-//! - A leader also gives way when it stops, is to stop voting, or finds its data damaged
-//!   (`handover.rs`), and on `trireme cluster transfer` (`members/admin_handler.rs`).
+//! - A leader also gives way when it stops, when it is to stop voting, and on
+//!   `trireme cluster transfer` (`handover.rs`).
 //!
 //! All of this only chooses the moment of an election. Raft's own rules make each one safe.
 

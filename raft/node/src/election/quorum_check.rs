@@ -9,8 +9,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::election::observation::{AckedAt, Observation};
+use crate::election::observation::Observation;
 use crate::election::stall_timer::StallTimer;
+use crate::members::view::AckedAt;
 use crate::peer::followers::GAP_MEMORY;
 
 /// The result of one check. A lapse is a time in which no quorum answers, too short for an
@@ -38,7 +39,7 @@ pub(super) struct QuorumCheck {
 impl QuorumCheck {
     pub(super) fn update(&mut self, seen: &Observation, awake: Duration) -> Quorum {
         let limits = &seen.limits;
-        let silence = self.silence.update(seen.quorum_acked, !seen.others.is_empty(), awake);
+        let silence = self.silence.update(seen.quorum_acked, seen.others().next().is_some(), awake);
 
         let lapse_after = limits.election / 2 + limits.round_trip * 2;
         let is_in_lapse = !silence.is_zero() && seen.quorum_ack_age >= Some(lapse_after);
@@ -61,7 +62,7 @@ impl QuorumCheck {
     }
 
     fn record_lapse(&mut self, seen: &Observation, is_in_lapse: bool) {
-        let alive = seen.others.iter().filter(|voter| voter.has_answered_within(GAP_MEMORY));
+        let alive = seen.others().filter(|voter| voter.has_answered_within(GAP_MEMORY));
         if !seen.is_quorum_without_leader(alive.count()) {
             // Then one lost packet is a lapse, and no successor would do better.
             self.latest_lapse = None;

@@ -7,22 +7,22 @@
 
 use std::collections::BTreeMap;
 
-use raft_membership::majority;
+use raft_membership::{MemberId, majority};
 
 use crate::raft::types::NodeId;
 
 /// The leader and the voters that answer it, each with the members that it cannot connect to.
 pub(super) struct Reach<'a> {
-    pub(super) unreached: BTreeMap<NodeId, &'a [NodeId]>,
+    pub(super) unreached: BTreeMap<MemberId, &'a [NodeId]>,
     /// The number of all voters.
     pub(super) voters: usize,
 }
 
 impl Reach<'_> {
     /// The number of voters, itself included, that are connected with this one in both directions.
-    pub(super) fn of(&self, leader: NodeId) -> usize {
-        let connects = |from: NodeId, to: NodeId| {
-            self.unreached.get(&from).is_some_and(|unreached| !unreached.contains(&to))
+    pub(super) fn of(&self, leader: MemberId) -> usize {
+        let connects = |from: MemberId, to: MemberId| {
+            self.unreached.get(&from).is_some_and(|unreached| !unreached.contains(&to.get()))
         };
         self.unreached
             .keys()
@@ -31,16 +31,16 @@ impl Reach<'_> {
     }
 
     /// The voters that hear this leader and cannot connect to it.
-    pub(super) fn locked_out(&self, leader: NodeId) -> Vec<NodeId> {
+    pub(super) fn locked_out(&self, leader: MemberId) -> Vec<MemberId> {
         self.unreached
             .iter()
-            .filter(|(_, unreached)| unreached.contains(&leader))
+            .filter(|(_, unreached)| unreached.contains(&leader.get()))
             .map(|(voter, _)| *voter)
             .collect()
     }
 
     /// The voters that would serve a majority, and more voters than this leader does.
-    pub(super) fn better_than(&self, leader: NodeId) -> impl Iterator<Item = NodeId> {
+    pub(super) fn better_than(&self, leader: MemberId) -> impl Iterator<Item = MemberId> {
         let needed = majority(self.voters).max(self.of(leader) + 1);
         self.unreached.keys().copied().filter(move |voter| self.of(*voter) >= needed)
     }
@@ -49,13 +49,19 @@ impl Reach<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::members::view::fixtures::id;
 
     #[test]
     fn only_a_voter_that_serves_more_is_better() {
         // What members 1, 2 and so on cannot connect to. Member 1 leads.
         let check = |what: &str, voters: usize, unreached: &[&[u64]], expected: &[u64]| {
-            let reach = Reach { unreached: (1..).zip(unreached.iter().copied()).collect(), voters };
-            assert_eq!(reach.better_than(1).collect::<Vec<_>>(), expected, "{what}");
+            let reach =
+                Reach { unreached: (1..).map(id).zip(unreached.iter().copied()).collect(), voters };
+            assert_eq!(
+                reach.better_than(id(1)).map(MemberId::get).collect::<Vec<_>>(),
+                expected,
+                "{what}"
+            );
         };
         check("no fault", 3, &[&[], &[], &[]], &[]);
         check("the leader's port is closed", 3, &[&[], &[1], &[1]], &[2, 3]);

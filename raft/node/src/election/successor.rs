@@ -1,13 +1,15 @@
 //! Who should lead next: the one choice of a successor, whatever the leader's reason to give way.
 
-use crate::election::observation::{Observation, OtherVoter};
-use crate::raft::types::NodeId;
+use raft_membership::MemberId;
+
+use crate::election::observation::Observation;
+use crate::members::view::MemberView;
 
 /// What matters most in a successor.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Goal {
     /// The leader cannot go on. The longest log wins the election soonest, and a voter that is
-    /// silent or has a full disk is better than none.
+    /// silent, full or damaged is better than none.
     SoonestElection,
     /// The leader could go on, so its successor must be one that stays.
     MostServed,
@@ -19,15 +21,13 @@ pub(super) enum Goal {
 pub(super) fn choose(
     seen: &Observation,
     goal: Goal,
-    is_eligible: impl Fn(&OtherVoter) -> bool,
-) -> Option<NodeId> {
+    is_eligible: impl Fn(&MemberView) -> bool,
+) -> Option<MemberId> {
     let reach = seen.reach();
-    // A voter that answers serves at least itself.
-    let is_answering = |voter: &OtherVoter| reach.of(voter.id) > 0;
     let would_stay =
-        |voter: &OtherVoter| is_answering(voter) && !seen.disks.must_not_lead(voter.id);
+        |voter: &MemberView| seen.cluster.is_answering(voter) && !seen.cluster.must_not_lead(voter);
 
-    let eligible = seen.others.iter().filter(|voter| is_eligible(voter));
+    let eligible = seen.others().filter(|voter| is_eligible(voter));
     let best = match goal {
         Goal::SoonestElection => {
             eligible.max_by_key(|voter| (voter.matched, would_stay(voter), voter.acked))
@@ -45,17 +45,18 @@ pub(super) fn choose(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::election::observation::fixtures::{entry, fill_disks, healthy, voter};
+    use crate::election::observation::fixtures::{damage_disks, entry, fill_disks, healthy, voter};
 
     #[test]
-    fn a_full_disk_leads_only_when_it_is_needed() {
+    fn a_full_or_damaged_disk_leads_only_when_it_is_needed() {
         type Change = fn(&mut Observation);
         // The choice for the soonest election, the most served and the highest priority.
-        let cases: [(&str, Change, [Option<u64>; 3]); 7] = [
+        let cases: [(&str, Change, [Option<u64>; 3]); 8] = [
             ("equal voters", |_| {}, [Some(3); 3]),
             ("a longer log", |it| voter(it, 2).matched = entry(11), [Some(2), Some(2), Some(3)]),
             ("3 does not answer", |it| voter(it, 3).silence = None, [Some(2); 3]),
             ("3 is full", |it| fill_disks(it, &[3]), [Some(2); 3]),
+            ("3 is damaged", |it| damage_disks(it, &[3]), [Some(2); 3]),
             ("both are full", |it| fill_disks(it, &[2, 3]), [Some(3); 3]),
             (
                 "3 is full, and has the longer log",
@@ -78,7 +79,11 @@ mod tests {
             let mut seen = healthy(tokio::time::Instant::now(), openraft::Instant::now());
             change(&mut seen);
             let goals = [Goal::SoonestElection, Goal::MostServed, Goal::HighestPriority];
-            assert_eq!(goals.map(|goal| choose(&seen, goal, |_| true)), expected, "{case}");
+            assert_eq!(
+                goals.map(|goal| choose(&seen, goal, |_| true).map(MemberId::get)),
+                expected,
+                "{case}"
+            );
         }
     }
 }

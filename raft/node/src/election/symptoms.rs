@@ -6,11 +6,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::election::observation::{Observation, OtherVoter};
+use raft_membership::MemberId;
+
+use crate::election::observation::Observation;
 use crate::election::reach::Reach;
 use crate::election::stall_timer::StallTimer;
 use crate::election::successor::{self, Goal};
-use crate::raft::types::{LogId, NodeId};
+use crate::members::view::MemberView;
+use crate::raft::types::LogId;
 
 /// A preferred member leads after it has kept up for this long, so that one that keeps crashing
 /// does not.
@@ -25,18 +28,20 @@ const SLOW_DISK_DIVISOR: u32 = 4;
 
 pub(super) struct Symptoms {
     /// The successor, if the leader's disk is stuck and a quorum's disks are not.
-    pub(super) faster_disk: Option<NodeId>,
+    pub(super) faster_disk: Option<MemberId>,
     /// The successor, if the leader's disk is full and a quorum has room.
-    pub(super) disk_with_room: Option<NodeId>,
+    pub(super) disk_with_room: Option<MemberId>,
+    /// The successor, if the leader is damaged and a sound voter can lead.
+    pub(super) sound_disk: Option<MemberId>,
     /// The successor, if it would serve more voters.
-    pub(super) more_reachable: Option<NodeId>,
+    pub(super) more_reachable: Option<MemberId>,
     /// The successor, if it has a higher priority.
-    pub(super) preferred: Option<NodeId>,
+    pub(super) preferred: Option<MemberId>,
     /// If links to a majority keep failing: the voters on the leader's side of them.
-    pub(super) same_side: Option<BTreeSet<NodeId>>,
+    pub(super) same_side: Option<BTreeSet<MemberId>>,
     pub(super) replication: Replication,
     /// The voters that have long been unable to connect to the leader.
-    pub(super) locked_out: Vec<NodeId>,
+    pub(super) locked_out: Vec<MemberId>,
 }
 
 /// The state of the next entry to commit.
@@ -58,7 +63,7 @@ pub(super) struct SymptomTimers {
     replication: StallTimer<(Option<LogId>, u64)>,
     lockout: StallTimer<()>,
     outreached: StallTimer<()>,
-    preferred: StallTimer<Option<NodeId>>,
+    preferred: StallTimer<Option<MemberId>>,
 }
 
 impl SymptomTimers {
@@ -74,6 +79,7 @@ impl SymptomTimers {
         Symptoms {
             faster_disk: self.faster_disk(seen, awake),
             disk_with_room: disk_with_room(seen),
+            sound_disk: sound_disk(seen),
             more_reachable: self.more_reachable(seen, &reach, awake),
             preferred: self.preferred(seen, &reach, awake),
             same_side: if is_flapping { same_side(seen) } else { None },
@@ -82,24 +88,22 @@ impl SymptomTimers {
         }
     }
 
-    fn faster_disk(&mut self, seen: &Observation, awake: Duration) -> Option<NodeId> {
+    fn faster_disk(&mut self, seen: &Observation, awake: Duration) -> Option<MemberId> {
         let writing = self.write.update(seen.oldest_write, seen.oldest_write.is_some(), awake);
         let applying = self.apply.update(seen.applied, seen.applied < seen.committed, awake);
         let stuck = writing.max(applying);
-        if stuck < seen.limits.fsync_stall {
+        if stuck < seen.cluster.fsync_stall {
             return None;
         }
 
-        let is_fast = |voter: &OtherVoter| {
+        let is_fast = |voter: &MemberView| {
             let last_sync_us = voter.report.timing.map_or(0, |timing| timing.sync_us);
             let sync = voter.writing_for().max(Duration::from_micros(last_sync_us));
             // A follower that lacks the entry on which the leader is stuck has shown nothing.
             let has_shown_it = writing.is_zero() || voter.matched > seen.stored;
-            sync * SLOW_DISK_DIVISOR <= stuck
-                && voter.has_answered_within(seen.limits.election)
-                && has_shown_it
+            sync * SLOW_DISK_DIVISOR <= stuck && seen.cluster.is_answering(voter) && has_shown_it
         };
-        let fast_count = seen.others.iter().filter(|voter| is_fast(voter)).count();
+        let fast_count = seen.others().filter(|voter| is_fast(voter)).count();
         if !seen.is_quorum_without_leader(fast_count) {
             return None;
         }
@@ -111,15 +115,15 @@ impl SymptomTimers {
         seen: &Observation,
         reach: &Reach<'_>,
         awake: Duration,
-    ) -> Option<NodeId> {
-        let is_better = |voter: &OtherVoter| {
-            voter.is_master() && reach.better_than(seen.id).any(|id| id == voter.id)
+    ) -> Option<MemberId> {
+        let is_better = |voter: &MemberView| {
+            voter.is_master() && reach.better_than(seen.cluster.leader).any(|id| id == voter.id)
         };
-        let is_outreached = seen.others.iter().any(is_better);
+        let is_outreached = seen.others().any(is_better);
         if self.outreached.update((), is_outreached, awake) < reconnection_time(seen) {
             return None;
         }
-        let is_eligible = |voter: &OtherVoter| is_better(voter) && seen.has_committed(voter);
+        let is_eligible = |voter: &MemberView| is_better(voter) && seen.has_committed(voter);
         successor::choose(seen, Goal::MostServed, is_eligible)
     }
 
@@ -128,8 +132,8 @@ impl SymptomTimers {
         seen: &Observation,
         reach: &Reach<'_>,
         awake: Duration,
-    ) -> Vec<NodeId> {
-        let locked_out = reach.locked_out(seen.id);
+    ) -> Vec<MemberId> {
+        let locked_out = reach.locked_out(seen.cluster.leader);
         let duration = self.lockout.update((), !locked_out.is_empty(), awake);
         if duration >= reconnection_time(seen) { locked_out } else { Vec::new() }
     }
@@ -139,18 +143,15 @@ impl SymptomTimers {
         seen: &Observation,
         reach: &Reach<'_>,
         awake: Duration,
-    ) -> Option<NodeId> {
+    ) -> Option<MemberId> {
         let limits = &seen.limits;
-        let is_eligible = |voter: &OtherVoter| {
-            let keeps_up = voter.has_answered_within(limits.fresh)
-                && voter.writing_for() < limits.fsync_stall
-                && voter.matched.map(|id| id.index + limits.lag_entries) >= seen.last_index;
+        let is_eligible = |voter: &MemberView| {
             // With a lower reach it would hand over again, and so on for ever.
-            let serves_as_many = reach.of(voter.id) >= reach.of(seen.id);
+            let serves_as_many = reach.of(voter.id) >= reach.of(seen.cluster.leader);
             voter.priority() > Some(limits.own_priority)
                 && voter.report.may_lead
                 && voter.is_master()
-                && keeps_up
+                && seen.cluster.keeps_up(voter)
                 && serves_as_many
         };
         let best = successor::choose(seen, Goal::HighestPriority, is_eligible);
@@ -160,14 +161,14 @@ impl SymptomTimers {
 
     fn replication(&mut self, seen: &Observation, awake: Duration) -> Replication {
         let limits = &seen.limits;
-        let behind = || seen.others.iter().filter(|voter| voter.matched <= seen.committed);
-        let is_being_written = |voter: &OtherVoter| {
-            voter.report.writing_us.is_some() && voter.has_answered_within(limits.election)
+        let behind = || seen.others().filter(|voter| voter.matched <= seen.committed);
+        let is_being_written = |voter: &MemberView| {
+            voter.report.writing_us.is_some() && seen.cluster.is_answering(voter)
         };
         let is_writing = seen.oldest_write.is_some()
             || seen.is_sending_snapshot
             || behind().any(is_being_written);
-        let has_uncommitted = seen.committed.map(|id| id.index) < seen.last_index;
+        let has_uncommitted = seen.committed.map(|id| id.index) < seen.cluster.last_index;
         let received_bytes = behind().map(|voter| voter.report.received_bytes).sum();
         let progress = (seen.committed, received_bytes);
         let waited = self.replication.update(progress, has_uncommitted && !is_writing, awake);
@@ -193,11 +194,20 @@ impl SymptomTimers {
 }
 
 /// Writes go on until the successor leads: the reserve is large enough for them.
-fn disk_with_room(seen: &Observation) -> Option<NodeId> {
-    if !seen.disks.must_not_lead(seen.id) {
+fn disk_with_room(seen: &Observation) -> Option<MemberId> {
+    if !seen.cluster.is_too_full_to_lead(seen.own()?) {
         return None;
     }
-    successor::choose(seen, Goal::MostServed, |voter| seen.disks.with_room.contains(&voter.id))
+    successor::choose(seen, Goal::MostServed, |voter| seen.cluster.has_room(voter))
+}
+
+/// A damaged leader cannot send its files to a member that needs them, and leaves only as a
+/// follower.
+fn sound_disk(seen: &Observation) -> Option<MemberId> {
+    if !seen.own()?.is_damaged() {
+        return None;
+    }
+    successor::choose(seen, Goal::MostServed, |voter| seen.cluster.is_sound_successor(voter))
 }
 
 /// How long a follower takes to replace a broken connection. A shorter lack of one means nothing.
@@ -210,10 +220,10 @@ fn reconnection_time(seen: &Observation) -> Duration {
 ///
 /// Each gap may be too short for an election, but a request to a follower needs several
 /// connections, and TCP may repeat its packets into the next gap.
-fn same_side(seen: &Observation) -> Option<BTreeSet<NodeId>> {
-    let same_side = seen.others.iter().filter(|voter| voter.gaps == 0);
-    let same_side: BTreeSet<NodeId> = same_side.map(|voter| voter.id).collect();
-    let is_repeated = seen.others.iter().any(|voter| voter.gaps > 1);
-    let far_count = seen.others.len() - same_side.len();
+fn same_side(seen: &Observation) -> Option<BTreeSet<MemberId>> {
+    let same_side = seen.others().filter(|voter| voter.gaps == 0);
+    let same_side: BTreeSet<MemberId> = same_side.map(|voter| voter.id).collect();
+    let is_repeated = seen.others().any(|voter| voter.gaps > 1);
+    let far_count = seen.others().count() - same_side.len();
     (is_repeated && seen.is_quorum_without_leader(far_count)).then_some(same_side)
 }

@@ -9,15 +9,16 @@ use std::time::Duration;
 
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_membership::MemberId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::election::handover;
 use crate::election::handover_policy::{Action, Decision, HandoverPolicy, Reason, StayReason};
 use crate::election::observation::Observation;
+use crate::members::view::ClusterView;
 use crate::node::context::Context;
 use crate::node::metrics::increment;
-use crate::raft::types::{NodeId, RaftMetrics};
 
 /// Checks in one heartbeat interval while the leader has entries to commit or to apply.
 const BUSY_CHECKS: u32 = 4;
@@ -63,15 +64,15 @@ async fn watch_term(context: &Context, policy: &mut HandoverPolicy) {
     let mut last_index = None;
     loop {
         let metrics = context.raft.metrics().borrow_watched().clone();
-        measure_round_trips(context, &metrics);
         let seen = Observation::of(context, &metrics);
+        measure_round_trips(context, &seen.cluster);
         let decision = policy.decide(&seen, awake, watchdog.is_handing_over());
         watchdog.publish(&decision, metrics.current_term);
         watchdog.act(decision);
 
         let is_idle =
-            last_index == seen.last_index && seen.applied.map(|id| id.index) == last_index;
-        last_index = seen.last_index;
+            last_index == seen.cluster.last_index && seen.applied.map(|id| id.index) == last_index;
+        last_index = seen.cluster.last_index;
         awake = wait_for_next_check(context, is_idle).await;
     }
 }
@@ -90,21 +91,16 @@ async fn wait_for_next_check(context: &Context, is_idle: bool) -> Duration {
 }
 
 /// Tells the timeouts the round trip to the nearest quorum, and the longest one.
-fn measure_round_trips(context: &Context, metrics: &RaftMetrics) {
-    let Context { peers, config, .. } = context;
-    let membership = &metrics.membership_config;
-    let others = || membership.voter_ids().filter(|id| *id != metrics.id);
-
-    let followers = others().map(|id| peers.followers.get(id));
-    let alive = followers.filter(|voter| voter.has_answered_within(config.autopilot.fresh));
-    let mut round_trips: Vec<Duration> = alive.map(|voter| voter.round_trip()).collect();
+fn measure_round_trips(context: &Context, view: &ClusterView) {
+    let alive = view.other_voters().filter(|voter| view.is_alive(voter));
+    let mut round_trips: Vec<Duration> = alive.map(|voter| voter.round_trip).collect();
     // The leader's own.
     round_trips.push(Duration::ZERO);
     round_trips.sort_unstable();
 
-    let longest = membership.nodes().map(|(id, _)| peers.followers.get(*id).round_trip()).max();
-    if let Some(quorum) = round_trips.get(others().count().div_ceil(2)) {
-        peers.timeouts.set_round_trips(*quorum, longest.unwrap_or_default());
+    let longest = view.members.values().map(|member| member.round_trip).max();
+    if let Some(quorum) = round_trips.get(view.other_voters().count().div_ceil(2)) {
+        context.peers.timeouts.set_round_trips(*quorum, longest.unwrap_or_default());
     }
 }
 
@@ -133,7 +129,7 @@ impl Watchdog<'_> {
             tracing::warn!(term, "no quorum has answered within the lease");
         }
         if !decision.locked_out.is_empty() {
-            let members = &decision.locked_out;
+            let members: Vec<u64> = decision.locked_out.iter().map(|id| id.get()).collect();
             let address = peers.addresses.own();
             let advice = format!(
                 "the members {members:?} cannot connect to this leader: open {address} to them"
@@ -155,7 +151,8 @@ impl Watchdog<'_> {
             Action::Transfer { to, reason } => {
                 log_handover(reason, Some(to));
                 let raft = self.context.raft.clone();
-                self.handover.spawn(async move { drop(raft.trigger().transfer_leader(to).await) });
+                self.handover
+                    .spawn(async move { drop(raft.trigger().transfer_leader(to.get()).await) });
             }
             Action::TransferWithoutCatchUp { same_side, reason } => {
                 log_handover(reason, None);
@@ -176,10 +173,12 @@ impl Watchdog<'_> {
     }
 }
 
-fn log_handover(reason: Reason, to: Option<NodeId>) {
+fn log_handover(reason: Reason, to: Option<MemberId>) {
+    let to = to.map(MemberId::get);
     let why = match reason {
         Reason::StuckDisk => "the disk is stuck",
         Reason::FullDisk => "the disk is nearly full",
+        Reason::DamagedDisk => "the disk is damaged",
         Reason::Unreachable => "another master would serve more voters",
         Reason::FlappingLinks => "links to a majority keep failing",
         Reason::StalledReplication => "no quorum gets this leader's entries",

@@ -4,19 +4,26 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use openraft::async_runtime::watch::WatchReceiver;
 use pb::administer_request::Order;
 use pb::administer_response::Result as Answer;
+use planted_bugs::planted;
+use raft_membership::majority;
 use raft_proto::peer as pb;
-use raft_state::store::{Member, MemberKind, Store, StoreStatus};
-use raft_state::{Command, Outcome};
+use raft_state::store::{Member, MemberKind, ReadLevel, Store, StoreStatus};
+use raft_state::{Command, Outcome, Snapshot};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::election::leader::LeaderView;
 use crate::members::admin_handler::AdminHandler;
+use crate::members::orders::TOO_FEW_VOTERS;
+use crate::members::status::{self, ClusterStatus, MemberStatus};
+use crate::members::view::Liveness;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::convert;
-use crate::raft::types::Address;
+use crate::raft::read_state;
+use crate::raft::types::{Address, members};
 
 /// How long until a request is tried again that found no leader, or that the leader could not carry
 /// out yet.
@@ -41,34 +48,6 @@ pub enum AdminError {
     Stopping,
 }
 
-/// The status of the cluster, as its leader sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ClusterStatus {
-    /// The leader's id.
-    pub leader: u64,
-    pub term: u64,
-    /// How many entries the leader's log has.
-    pub last_index: u64,
-    /// Whether a change of the voters is in progress.
-    pub changing: bool,
-    /// The members, by id.
-    pub members: Vec<MemberStatus>,
-}
-
-/// The status of a member, as the leader sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct MemberStatus {
-    pub member: Member,
-    /// How many entries of the leader's log it has.
-    pub matched_index: u64,
-    /// How long ago it last answered the leader.
-    pub silent: Duration,
-    /// What it waits for, or empty.
-    pub note: String,
-    /// Its measurements and timeouts, if it has reported them.
-    pub timing: Option<pb::MemberTiming>,
-}
-
 /// Sends requests about the membership to the leader.
 #[derive(Clone)]
 pub(crate) struct AdminClient {
@@ -85,9 +64,45 @@ pub(crate) struct AdminClient {
 impl AdminClient {
     pub(crate) async fn status(&self, deadline: Instant) -> Result<ClusterStatus, AdminError> {
         match self.request(Order::Status(true), deadline).await? {
-            Answer::Status(status) => Ok(status_from(status)),
+            Answer::Status(status) => {
+                Ok(status::from_pb(status, &self.handler.context.config.autopilot))
+            }
             other => Err(AdminError::Refused(format!("unexpected response: {other:?}"))),
         }
+    }
+
+    /// As [`Self::status`], once a new leader can tell of each member whether it is alive.
+    pub(crate) async fn settled_status(
+        &self,
+        deadline: Instant,
+    ) -> Result<ClusterStatus, AdminError> {
+        loop {
+            let status = self.status(deadline).await?;
+            if status.members.iter().all(|member| member.liveness != Liveness::Unheard) {
+                return Ok(status);
+            }
+            if Instant::now() >= deadline {
+                return Err(AdminError::DeadlineExceeded("the leader has just changed".to_owned()));
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+        }
+    }
+
+    /// The latest committed members, confirmed by the read index.
+    pub(crate) async fn confirmed_members(
+        &self,
+        deadline: Instant,
+    ) -> Result<Vec<Member>, AdminError> {
+        self.latest_state(deadline).await?;
+        let raft = &self.handler.context.raft;
+        let committed = read_state(raft, |state| members(state.membership_state.committed()));
+        committed.await.ok_or(AdminError::Stopping)
+    }
+
+    pub(super) async fn latest_state(&self, deadline: Instant) -> Result<Snapshot, AdminError> {
+        let store = self.store.upgrade().ok_or(AdminError::Stopping)?;
+        let state = store.read(ReadLevel::Linearizable, deadline.into_std()).await;
+        state.map_err(|error| AdminError::DeadlineExceeded(error.to_string()))
     }
 
     /// Adds a member as a learner, under an id that was never used or that was reserved for it. A
@@ -127,11 +142,8 @@ impl AdminClient {
     ) -> Result<(), AdminError> {
         let order = pb::AddressOrder { id, peer_address: peer.to_owned() };
         self.request(Order::Address(order), deadline).await?;
-        let reached = |status: &StoreStatus| {
-            let member = status.members.iter().find(|member| member.id == id);
-            member.is_none_or(|member| member.peer_address == peer)
-        };
-        self.wait_until(reached, deadline).await
+        let reached = |member: Option<&Member>| member.is_none_or(|it| it.peer_address == peer);
+        self.wait_until_committed(id, reached, deadline).await
     }
 
     /// Tells the leader which addresses this member was started with.
@@ -167,31 +179,47 @@ impl AdminClient {
         kind: MemberKind,
         deadline: Instant,
     ) -> Result<(), AdminError> {
-        let reached = |status: &StoreStatus| {
-            let member = status.members.iter().find(|m| m.id == id);
-            match kind {
-                // A member that is being removed itself hears nothing more once it does not vote.
-                MemberKind::Leaving => member.is_none_or(|m| id == self.id && !m.voter),
-                MemberKind::Master => member.is_some_and(|m| m.voter),
-                MemberKind::Standby | MemberKind::Replica => member.is_some_and(|m| !m.voter),
-            }
+        if kind == MemberKind::Leaving && id == self.id {
+            // This member may hear nothing more once it does not vote. The entry that says so
+            // follows a committed joint configuration, which every leader finishes.
+            return self.wait_until_seen(id, |it| it.is_none_or(|it| !it.voter), deadline).await;
+        }
+        let reached = |member: Option<&Member>| match kind {
+            MemberKind::Leaving => member.is_none(),
+            MemberKind::Master => member.is_some_and(|it| it.voter),
+            MemberKind::Standby | MemberKind::Replica => member.is_some_and(|it| !it.voter),
         };
-        self.wait_until(reached, deadline).await
+        self.wait_until_committed(id, reached, deadline).await
     }
 
-    async fn wait_until(
+    /// Waits until a member is as wanted in this member's status, and in a committed membership.
+    async fn wait_until_committed(
         &self,
-        reached: impl FnMut(&StoreStatus) -> bool,
+        id: u64,
+        reached: impl Fn(Option<&Member>) -> bool + Sync,
+        deadline: Instant,
+    ) -> Result<(), AdminError> {
+        self.wait_until_seen(id, &reached, deadline).await?;
+        if planted!(UncommittedChangeAcknowledged) {
+            return Ok(());
+        }
+        let mut metrics = self.handler.context.raft.server_metrics();
+        let committed = metrics.wait_until(|metrics| {
+            reached(members(&metrics.committed_membership_config).iter().find(|it| it.id == id))
+        });
+        wait_for_autopilot(committed, deadline).await
+    }
+
+    /// Waits until a member is as wanted in this member's status, which has the latest membership.
+    async fn wait_until_seen(
+        &self,
+        id: u64,
+        reached: impl Fn(Option<&Member>) -> bool,
         deadline: Instant,
     ) -> Result<(), AdminError> {
         let mut status = self.status.clone();
-        match tokio::time::timeout_at(deadline, status.wait_for(reached)).await {
-            Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) => Err(AdminError::Stopping),
-            Err(_) => Err(AdminError::DeadlineExceeded(
-                "the request is committed, and autopilot is applying it".to_owned(),
-            )),
-        }
+        let seen = status.wait_for(|status| reached(status.members.iter().find(|it| it.id == id)));
+        wait_for_autopilot(seen, deadline).await
     }
 
     /// Transfers leadership to a member, and waits until it leads.
@@ -220,8 +248,10 @@ impl AdminClient {
         self.request(Order::Left(self.id), deadline).await.map(drop)
     }
 
-    /// Asks the leader for the permit to step down, because this member is damaged.
+    /// Asks the leader whether this member, which is damaged, may stop.
     pub(crate) async fn step_down(&self, deadline: Instant) -> Result<(), AdminError> {
+        let status = self.status(deadline).await?;
+        check_spare(self.id, &status).map_err(|why| AdminError::Refused(why.to_owned()))?;
         self.request(Order::Retreat(self.id), deadline).await.map(drop)
     }
 
@@ -276,22 +306,57 @@ impl AdminClient {
     }
 }
 
-fn status_from(status: pb::ClusterStatus) -> ClusterStatus {
-    let member_status = |status: pb::MemberStatus| {
-        let member = status.member.unwrap_or_default();
-        MemberStatus {
-            member: convert::address_from_pb(&member).member(member.id, status.voter),
-            matched_index: status.matched_index,
-            silent: Duration::from_millis(status.silent_ms),
-            note: status.note,
-            timing: status.timing,
-        }
+async fn wait_for_autopilot<T, E>(
+    change: impl Future<Output = Result<T, E>>,
+    deadline: Instant,
+) -> Result<(), AdminError> {
+    match tokio::time::timeout_at(deadline, change).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(_)) => Err(AdminError::Stopping),
+        Err(_) => Err(AdminError::DeadlineExceeded(
+            "the request is committed, and autopilot is applying it".to_owned(),
+        )),
+    }
+}
+
+/// Checks that the other voters are a quorum without this member. A leader of 0.6.0 lets a damaged
+/// member stop without that check.
+fn check_spare(id: u64, status: &ClusterStatus) -> Result<(), &'static str> {
+    let voters = || status.members.iter().filter(|it| it.member.voter);
+    if status.leader == id || voters().all(|voter| voter.member.id != id) {
+        return Ok(());
+    }
+    if status.changing {
+        return Err("the voters are changing");
+    }
+    let can_stay = |voter: &&MemberStatus| {
+        voter.member.id != id && voter.liveness == Liveness::Alive && voter.is_caught_up
     };
-    ClusterStatus {
-        leader: status.leader,
-        term: status.term,
-        last_index: status.last_index,
-        changing: status.changing,
-        members: status.members.into_iter().map(member_status).collect(),
+    if voters().filter(can_stay).count() < majority(voters().count()) {
+        return Err(TOO_FEW_VOTERS);
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_that_a_leader_has_not_heard_is_no_spare() {
+        let check = |has_third_answered: bool| {
+            let voter = |id| pb::MemberStatus {
+                member: Some(pb::Member { id, ..pb::Member::default() }),
+                voter: true,
+                timing: (id < 3 || has_third_answered).then(pb::MemberTiming::default),
+                ..pb::MemberStatus::default()
+            };
+            let members = [1, 2, 3].map(voter).into();
+            let status =
+                pb::ClusterStatus { leader: 1, last_index: 9, members, ..Default::default() };
+            check_spare(2, &status::from_pb(status, &crate::Autopilot::default()))
+        };
+        assert_eq!(check(true), Ok(()));
+        assert_eq!(check(false), Err(TOO_FEW_VOTERS));
     }
 }

@@ -6,44 +6,43 @@ use std::time::Duration;
 
 use raft_state::store::MemberKind;
 
+use crate::members::admin_handler::AdminHandler;
 use crate::members::autopilot_plan::next_change;
-use crate::members::membership_changes::{MembershipChanges, NotNow};
-use crate::members::observer::ClusterObserver;
-use crate::node::context::Context;
+use crate::members::executor::NotNow;
+use crate::members::view::ClusterView;
 
-/// Interval between checks. A change of a member's kind causes one at once.
+/// Interval between checks. An order that changes the membership causes one at once.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 /// Interval between checks while all members are voting masters, and nothing is planned.
 const SETTLED_CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs for as long as the member does.
-pub(crate) async fn run(
-    context: Context,
-    changes: Arc<MembershipChanges>,
-    observer: Arc<ClusterObserver>,
-) {
+pub(crate) async fn run(handler: Arc<AdminHandler>) {
+    let AdminHandler { context, executor, .. } = &*handler;
     let mut status = context.status.clone();
-    let policy = context.config.autopilot;
     loop {
         if status.wait_for(|status| status.leads).await.is_err() {
             return;
         }
 
         let members = status.borrow().members.clone();
-        let next =
-            observer.observe().and_then(|seen| Some((next_change(&seen.view, &policy)?, seen.at)));
-        let is_settled = next.is_none()
-            && members.iter().all(|member| member.voter && member.kind == MemberKind::Master);
-        if let Some((change, at)) = next
-            && let Err(NotNow(why)) = changes.apply_planned(&context, change, at).await
-        {
-            tracing::info!("the membership does not change yet: {why}");
+        let mut is_settled =
+            members.iter().all(|member| member.voter && member.kind == MemberKind::Master);
+        if let Some(view) = ClusterView::of_leader(context) {
+            let next = next_change(&view);
+            is_settled &= next.is_none() && view.is_committed();
+            if let Some(change) = next {
+                tracing::info!(?change, "autopilot changes the membership");
+                if let Err(NotNow(why)) = executor.apply(&view, change).await {
+                    tracing::info!("the membership does not change yet: {why}");
+                }
+            }
         }
 
         tokio::select! {
             biased;
             // A notification from before this call ends the wait at once.
-            () = changes.kind_changed.notified() => {}
+            () = executor.ordered.notified() => {}
             _ = status.wait_for(|status| status.members != members) => {}
             () = tokio::time::sleep(if is_settled { SETTLED_CHECK_EVERY } else { CHECK_EVERY }) => {}
         }

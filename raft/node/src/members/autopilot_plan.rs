@@ -2,7 +2,7 @@
 //! can test it.
 //!
 //! One change at a time, and after each the cluster can go on whatever happens next:
-//! - a learner votes only when it has caught up;
+//! - a learner votes only when it has caught up, and never while it is damaged;
 //! - the number of voters is odd: a fourth master waits for a fifth. But two that remain both vote,
 //!   so that a write is on two disks;
 //! - a voter that leaves is replaced in the same change if a learner is ready;
@@ -11,129 +11,85 @@
 //! - a voter that did not ask to leave is dropped only if the living members without it are such a
 //!   quorum.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
+use std::collections::BTreeSet;
 
-use raft_membership::majority;
+use raft_membership::{MemberId, majority};
 use raft_state::store::MemberKind;
 
-use crate::config::Autopilot;
+use crate::members::change::Change;
+use crate::members::view::{ClusterView, Liveness, MemberView};
 
 /// More voters than this make every write slower and nothing safer.
 const VOTERS_MAX: usize = 7;
 
-/// The cluster as its leader sees it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct ClusterView {
-    /// The leader's id.
-    pub(crate) leader: u64,
-    /// Whether a joint configuration is in force.
-    pub(crate) joint: bool,
-    pub(crate) members: BTreeMap<u64, MemberView>,
-}
-
-/// A member as the leader sees it.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct MemberView {
-    pub(crate) name: String,
-    pub(crate) kind: MemberKind,
-    pub(crate) voter: bool,
-    /// How long ago it last answered.
-    pub(crate) silent: Duration,
-    /// Whether it has acknowledged nothing to this leader. It may be dead, because `silent` counts
-    /// from the election.
-    pub(crate) is_unheard: bool,
-    /// Entries of the log that it lacks.
-    pub(crate) behind: u64,
-    /// For how long it has been leaving.
-    pub(crate) leaving: Duration,
-}
-
-/// A change of the membership.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PlannedChange {
-    /// Finishes a change of voters that an earlier leader began.
-    LeaveJoint,
-    /// Transfers leadership to one of these, because the leader itself is to stop voting.
-    TransferLeadership(BTreeSet<u64>),
-    /// Makes these the voters. Those that stop voting become learners.
-    SetVoters(BTreeSet<u64>),
-    /// Removes a learner for good.
-    Remove(u64),
-}
-
 /// The next change, if any.
-pub(crate) fn next_change(view: &ClusterView, policy: &Autopilot) -> Option<PlannedChange> {
-    if view.joint {
-        return Some(PlannedChange::LeaveJoint);
+pub(crate) fn next_change(view: &ClusterView) -> Option<Change> {
+    if !view.is_committed() {
+        return None;
     }
-    match target_voters(view, policy) {
+    if view.is_joint {
+        return Some(Change::LeaveJoint);
+    }
+    match target_voters(view) {
         Some(target) if !target.contains(&view.leader) => {
-            let can_lead = |id: &u64| view.is_voter(*id) && view.is_fresh(*id, policy);
-            let candidates: BTreeSet<u64> = target.iter().copied().filter(can_lead).collect();
+            let can_lead = |voter: &&MemberView| target.contains(&voter.id) && view.is_alive(voter);
+            let candidates: BTreeSet<MemberId> =
+                view.voters().filter(can_lead).map(|voter| voter.id).collect();
             if candidates.is_empty() {
                 // The leader steps down by itself once the change is committed.
-                return Some(PlannedChange::SetVoters(target));
+                return Some(Change::SetVoters(target));
             }
-            Some(PlannedChange::TransferLeadership(candidates))
+            Some(Change::TransferLeadership(candidates))
         }
-        Some(target) => Some(PlannedChange::SetVoters(target)),
-        None => removable(view, policy).map(PlannedChange::Remove),
+        Some(target) => Some(Change::SetVoters(target)),
+        None => removable(view).map(Change::Remove),
     }
 }
 
 /// The voters that there should be, when they differ from the present ones and the change is safe.
-pub(crate) fn target_voters(view: &ClusterView, policy: &Autopilot) -> Option<BTreeSet<u64>> {
-    let voters = view.voters();
-    let mut ready = view.ready(policy);
-    let leaving: BTreeSet<u64> =
-        voters.iter().copied().filter(|id| view.should_leave(*id, policy)).collect();
+pub(crate) fn target_voters(view: &ClusterView) -> Option<BTreeSet<MemberId>> {
+    let mut ready = ready_learners(view);
+    let (leaving, staying): (Vec<_>, Vec<_>) =
+        view.voters().partition(|voter| should_leave(view, voter));
     if leaving.is_empty() {
-        return maintain_voters(view, policy, &voters, &ready);
+        return maintain_voters(view, &ready);
     }
+
     // First the members that replace one of the same name.
-    ready.sort_by_key(|id| {
-        (!leaving.iter().any(|old| view.members[old].name == view.members[id].name), *id)
-    });
-    let mut target: BTreeSet<u64> = voters.difference(&leaving).copied().collect();
+    ready.sort_by_key(|id| (!leaving.iter().any(|old| old.name() == view.members[id].name()), *id));
+    let mut target: BTreeSet<MemberId> = staying.iter().map(|voter| voter.id).collect();
     let mut ready = ready.into_iter();
     target.extend(ready.by_ref().take(leaving.len()));
     if target.len() < 3 {
         target.extend(ready.take(3 - target.len()));
-    } else if target.len().is_multiple_of(2) && !policy.allows_even_voters {
+    } else if target.len().is_multiple_of(2) && !view.policy.allows_even_voters {
         match ready.next() {
             Some(one_more) => drop(target.insert(one_more)),
-            None => drop(target.remove(&view.voter_to_demote(&target, policy)?)),
+            None => drop(target.remove(&voter_to_demote(view, &target)?)),
         }
     }
-    (!target.is_empty() && view.can_commit(&voters, &target, policy)).then_some(target)
+    (!target.is_empty() && can_commit(view, &target, None)).then_some(target)
 }
 
 /// Changes that nobody asked for: replaces dead voters, makes an even number odd, promotes waiting
 /// masters.
-fn maintain_voters(
-    view: &ClusterView,
-    policy: &Autopilot,
-    voters: &BTreeSet<u64>,
-    ready: &[u64],
-) -> Option<BTreeSet<u64>> {
+fn maintain_voters(view: &ClusterView, ready: &[MemberId]) -> Option<BTreeSet<MemberId>> {
+    let voters = view.voter_ids();
     let mut target = voters.clone();
-    let dead = voters
-        .iter()
-        .find(|id| **id != view.leader && view.members[*id].silent >= policy.dead_after);
+    let dead = view.other_voters().find(|voter| view.silent_for(voter) >= view.policy.dead_after);
     let mut dropped = None;
     match (dead, ready) {
-        _ if policy.allows_even_voters => target.extend(ready),
+        _ if view.policy.allows_even_voters => target.extend(ready),
         (_, [first, ..]) if voters.len().is_multiple_of(2) => drop(target.insert(*first)),
         (_, []) if voters.len().is_multiple_of(2) => {
-            let one = view.voter_to_demote(voters, policy)?;
+            let one = voter_to_demote(view, &voters)?;
             target.remove(&one);
             dropped = Some(one);
         }
         (Some(dead), [replacement, ..]) => {
-            target.remove(dead);
+            target.remove(&dead.id);
             target.insert(*replacement);
-            dropped = Some(*dead);
+            dropped = Some(dead.id);
         }
         _ => {
             let room = VOTERS_MAX.saturating_sub(voters.len());
@@ -141,146 +97,79 @@ fn maintain_voters(
             target.extend(ready.iter().take(pairs * 2));
         }
     }
-    let staying: BTreeSet<u64> =
-        view.fresh(policy).into_iter().filter(|id| Some(*id) != dropped).collect();
-    let safe = is_quorum(voters, &staying) && is_quorum(&target, &staying);
-    (target != *voters && safe).then_some(target)
+    (target != voters && can_commit(view, &target, dropped)).then_some(target)
 }
 
 /// A learner that can be removed now.
-fn removable(view: &ClusterView, policy: &Autopilot) -> Option<u64> {
-    let learners = view.members.iter().filter(|(_, seen)| !seen.voter);
-    let mut removable = learners.filter(|(id, seen)| {
-        let has_left = seen.kind == MemberKind::Leaving
-            && (seen.silent >= policy.fresh || seen.leaving >= policy.drain);
-        has_left || view.successor(**id).is_some()
+fn removable(view: &ClusterView) -> Option<MemberId> {
+    let mut learners = view.members.values().filter(|member| !member.is_voter);
+    let removable = learners.find(|learner| {
+        let has_stopped =
+            view.liveness(learner) == Liveness::Silent || learner.leaving_for >= view.policy.drain;
+        let has_left = learner.kind() == MemberKind::Leaving && has_stopped;
+        has_left || replacement(view, learner).is_some()
     });
-    removable.next().map(|(id, _)| *id)
+    removable.map(|learner| learner.id)
 }
 
-fn is_quorum(of: &BTreeSet<u64>, ids: &BTreeSet<u64>) -> bool {
-    of.intersection(ids).count() >= majority(of.len())
+/// Whether the members that replicate, except `without`, can commit a change to these voters.
+fn can_commit(view: &ClusterView, target: &BTreeSet<MemberId>, without: Option<MemberId>) -> bool {
+    let counts = |id: &&MemberId| Some(**id) != without && view.is_replicating(&view.members[*id]);
+    let is_quorum =
+        |of: &BTreeSet<MemberId>| of.iter().filter(counts).count() >= majority(of.len());
+    is_quorum(&view.voter_ids()) && is_quorum(target)
 }
 
-impl ClusterView {
-    pub(crate) fn voters(&self) -> BTreeSet<u64> {
-        self.members.iter().filter(|(_, seen)| seen.voter).map(|(id, _)| *id).collect()
+/// A newer member with the same name: the same machine after its data were lost.
+fn replacement<'a>(view: &'a ClusterView, old: &MemberView) -> Option<&'a MemberView> {
+    if old.address.is_reserved() {
+        return None;
     }
+    view.members.values().find(|newer| newer.id > old.id && newer.name() == old.name())
+}
 
-    pub(crate) fn is_voter(&self, id: u64) -> bool {
-        self.members.get(&id).is_some_and(|seen| seen.voter)
-    }
+/// Masters that could vote and do not, the oldest first.
+fn ready_learners(view: &ClusterView) -> Vec<MemberId> {
+    view.members.values().filter(|member| is_ready(view, member)).map(|it| it.id).collect()
+}
 
-    pub(crate) fn is_fresh(&self, id: u64, policy: &Autopilot) -> bool {
-        id == self.leader || self.members.get(&id).is_some_and(|seen| seen.silent < policy.fresh)
-    }
+fn is_ready(view: &ClusterView, member: &MemberView) -> bool {
+    !member.is_voter
+        && member.is_master()
+        && !member.address.is_reserved()
+        && !member.is_damaged()
+        && view.is_alive(member)
+        && view.policy.is_caught_up(view.lag(member))
+        && replacement(view, member).is_none()
+}
 
-    fn fresh(&self, policy: &Autopilot) -> BTreeSet<u64> {
-        self.members
-            .keys()
-            .copied()
-            .filter(|id| self.is_fresh(*id, policy) && !self.members[id].is_unheard)
-            .collect()
-    }
+fn should_leave(view: &ClusterView, voter: &MemberView) -> bool {
+    !voter.is_master()
+        || replacement(view, voter).is_some_and(|newer| newer.is_voter || is_ready(view, newer))
+}
 
-    /// Whether it is too soon after the election to tell if a voter is alive.
-    pub(crate) fn is_uncertain(&self, policy: &Autopilot) -> bool {
-        self.members
-            .values()
-            .any(|seen| seen.voter && seen.is_unheard && seen.silent < policy.fresh)
-    }
-
-    /// Whether the living members can commit a change from these voters to those.
-    pub(crate) fn can_commit(
-        &self,
-        from: &BTreeSet<u64>,
-        to: &BTreeSet<u64>,
-        policy: &Autopilot,
-    ) -> bool {
-        let fresh = self.fresh(policy);
-        is_quorum(from, &fresh) && is_quorum(to, &fresh)
-    }
-
-    /// A newer member with the same name: the same machine after its data were lost.
-    fn successor(&self, id: u64) -> Option<u64> {
-        // Reserved ids have no name.
-        let name = Some(&self.members.get(&id)?.name).filter(|name| !name.is_empty())?;
-        self.members.range(id + 1..).find(|(_, seen)| seen.name == *name).map(|(newer, _)| *newer)
-    }
-
-    /// Masters that could vote and do not, the oldest first.
-    pub(crate) fn ready(&self, policy: &Autopilot) -> Vec<u64> {
-        let learners =
-            self.members.iter().filter(|(_, seen)| !seen.voter && seen.kind == MemberKind::Master);
-        learners
-            // Nobody has joined under a reserved id. Right after an election it seems to have
-            // answered all the same.
-            .filter(|(_, seen)| !seen.name.is_empty())
-            .filter(|(id, seen)| self.is_fresh(**id, policy) && seen.behind <= policy.lag_entries)
-            .map(|(id, _)| *id)
-            .filter(|id| self.successor(*id).is_none())
-            .collect()
-    }
-
-    fn should_leave(&self, id: u64, policy: &Autopilot) -> bool {
-        let successor =
-            self.successor(id).filter(|id| self.is_voter(*id) || self.ready(policy).contains(id));
-        self.members[&id].kind != MemberKind::Master || successor.is_some()
-    }
-
-    /// The voter to drop when their number must become odd: a silent one, else the newest, and
-    /// never the leader.
-    fn voter_to_demote(&self, of: &BTreeSet<u64>, policy: &Autopilot) -> Option<u64> {
-        let others = of.iter().copied().filter(|id| *id != self.leader);
-        others.max_by_key(|id| (!self.is_fresh(*id, policy), *id))
-    }
+/// The voter to drop when their number must become odd: a silent one, else a damaged one, else the
+/// newest, and never the leader.
+fn voter_to_demote(view: &ClusterView, of: &BTreeSet<MemberId>) -> Option<MemberId> {
+    of.iter().copied().filter(|id| *id != view.leader).max_by_key(|id| {
+        let voter = &view.members[id];
+        (view.liveness(voter) == Liveness::Silent, voter.is_damaged(), *id)
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::members::view::fixtures::{id, ids, member, view};
 
-    /// `1* 2 3- 4? 5!`: 1 leads, 2 votes, 3 votes and is dead, 4 is a learner that has caught up, 5
-    /// one that has not. `~` (not heard since the election), `=kind` and `@name` may follow an id.
-    fn view(text: &str) -> ClusterView {
-        let mut view = ClusterView::default();
-        for word in text.split_whitespace() {
-            let digits: String = word.chars().take_while(char::is_ascii_digit).collect();
-            let id: u64 = digits.parse().expect("an id");
-            let kind = match word.split_once('=').map(|(_, kind)| &kind[..1]) {
-                Some("s") => MemberKind::Standby,
-                Some("r") => MemberKind::Replica,
-                Some("l") => MemberKind::Leaving,
-                _ => MemberKind::Master,
-            };
-            let name = word.split_once('@').map_or(format!("m{id}"), |(_, name)| name.to_owned());
-            if word.contains('*') {
-                view.leader = id;
-            }
-            let seen = MemberView {
-                name,
-                kind,
-                voter: !word.contains(['?', '!']),
-                silent: if word.contains('-') {
-                    Duration::from_secs(60)
-                } else {
-                    Duration::from_millis(20)
-                },
-                behind: if word.contains('!') { 5000 } else { 0 },
-                is_unheard: word.contains('~'),
-                leaving: Duration::ZERO,
-            };
-            view.members.insert(id, seen);
-        }
-        view
+    fn voters(numbers: &[u64]) -> Option<Change> {
+        Some(Change::SetVoters(ids(numbers)))
     }
 
-    fn voters(ids: &[u64]) -> Option<PlannedChange> {
-        Some(PlannedChange::SetVoters(ids.iter().copied().collect()))
-    }
-
-    fn check(what: &str, text: &str, expected: Option<PlannedChange>) {
-        assert_eq!(next_change(&view(text), &Autopilot::default()), expected, "{what}: {text}");
+    fn check(what: &str, text: &str, expected: Option<Change>) {
+        assert_eq!(next_change(&view(text)), expected, "{what}: {text}");
     }
 
     #[test]
@@ -294,6 +183,8 @@ mod tests {
         check("a fifth is there", "1* 2 3 4? 5?", voters(&[1, 2, 3, 4, 5]));
         check("four at once", "1* 2? 3? 4? 5?", voters(&[1, 2, 3, 4, 5]));
         check("seven are enough", "1* 2 3 4 5 6 7 8? 9?", None);
+        check("one of them may be dead", "1* 2? 3?~", None);
+        check("one of them has stepped down", "1* 2 3?#", None);
         check("replicas are never promoted", "1* 2 3 4?=r 5?=r", None);
         check("demoted masters are not promoted", "1* 2 3 4?=s 5?", None);
         check("what an earlier leader began is ended first", "1* 2 3", None);
@@ -302,8 +193,8 @@ mod tests {
     #[test]
     fn a_joint_configuration_is_left_first() {
         let mut joint = view("1* 2 3 4? 5?");
-        joint.joint = true;
-        assert_eq!(next_change(&joint, &Autopilot::default()), Some(PlannedChange::LeaveJoint));
+        joint.is_joint = true;
+        assert_eq!(next_change(&joint), Some(Change::LeaveJoint));
     }
 
     #[test]
@@ -335,7 +226,7 @@ mod tests {
         check(
             "the leader transfers leadership first",
             "1*=l 2 3",
-            Some(PlannedChange::TransferLeadership([2, 3].into())),
+            Some(Change::TransferLeadership(ids(&[2, 3]))),
         );
         check("the last voter stays", "1*=l", None);
         check("unless a learner can replace it", "1*=l 2?", voters(&[2]));
@@ -348,17 +239,17 @@ mod tests {
         check("once it has caught up", "1* 2-@m2 3 4?@m2", voters(&[1, 3, 4]));
         check("not before", "1* 2-@m2 3 4!@m2", None);
         check("before other learners", "1* 2-@m2 3 4? 5?@m2", voters(&[1, 3, 5]));
-        check("then the old id is removed", "1* 2?-@m2 3 4@m2", Some(PlannedChange::Remove(2)));
-        check("a learner's at once", "1* 2?-@r=r 3!@r=r", Some(PlannedChange::Remove(2)));
+        check("then the old id is removed", "1* 2?-@m2 3 4@m2", Some(Change::Remove(id(2))));
+        check("a learner's at once", "1* 2?-@r=r 3!@r=r", Some(Change::Remove(id(2))));
     }
 
     #[test]
     fn a_leaving_learner_is_removed_once_stopped_or_drained() {
         check("it still serves", "1* 2?=l", None);
-        check("it is gone", "1* 2?-=l", Some(PlannedChange::Remove(2)));
+        check("it is gone", "1* 2?-=l", Some(Change::Remove(id(2))));
         let mut late = view("1* 2?=l");
-        late.members.get_mut(&2).expect("a member").leaving = Duration::from_secs(60);
-        assert_eq!(next_change(&late, &Autopilot::default()), Some(PlannedChange::Remove(2)));
+        member(&mut late, 2).leaving_for = Duration::from_secs(60);
+        assert_eq!(next_change(&late), Some(Change::Remove(id(2))));
         check("a dead learner that was not removed", "1* 2?-", None);
     }
 
@@ -367,6 +258,7 @@ mod tests {
         check("one more", "1* 2 3 4 5?", voters(&[1, 2, 3, 4, 5]));
         check("one less", "1* 2 3 4", voters(&[1, 2, 3]));
         check("the dead one", "1* 2- 3 4", voters(&[1, 3, 4]));
+        check("the damaged one", "1* 2# 3 4", voters(&[1, 3, 4]));
         check("two voters stay", "1* 2", None);
         check("until a third joins", "1* 2 3?", voters(&[1, 2, 3]));
     }
@@ -375,7 +267,6 @@ mod tests {
     /// them.
     #[test]
     fn planned_changes_are_safe_and_come_to_an_end() {
-        let policy = Autopilot::default();
         let words = ["", "-", "=l", "-=l", "=s", "?", "?-", "?=l", "!", "?=r"];
         for a in words {
             for b in words {
@@ -383,39 +274,38 @@ mod tests {
                     for d in words {
                         let mut now = view(&format!("1* 2{a} 3{b} 4{c} 5{d}"));
                         let before = format!("{a:?} {b:?} {c:?} {d:?}");
-                        apply_changes(&mut now, &policy, &before);
+                        apply_changes(&mut now, &before);
                     }
                 }
             }
         }
     }
 
-    fn apply_changes(now: &mut ClusterView, policy: &Autopilot, start: &str) {
+    fn apply_changes(now: &mut ClusterView, start: &str) {
         for _ in 0..20 {
-            match next_change(now, policy) {
+            match next_change(now) {
                 None => return,
-                Some(PlannedChange::SetVoters(target)) => {
-                    assert!(now.can_commit(&now.voters(), &target, policy), "{start}: {target:?}");
+                Some(Change::SetVoters(target)) => {
+                    assert!(can_commit(now, &target, None), "{start}: {target:?}");
                     assert!(
                         target.len() == 2 || !target.len().is_multiple_of(2),
                         "{start}: {target:?} is even"
                     );
-                    let staying =
-                        now.voters().into_iter().filter(|id| !now.should_leave(*id, policy));
+                    let staying = now.voters().filter(|voter| !should_leave(now, voter));
                     assert!(
                         target.len() >= staying.count().min(2),
                         "{start}: {target:?} leaves one copy"
                     );
                     for (id, seen) in &mut now.members {
-                        seen.voter = target.contains(id);
+                        seen.is_voter = target.contains(id);
                     }
                 }
-                Some(PlannedChange::Remove(id)) => {
-                    assert!(!now.is_voter(id), "{start}: {id} votes");
+                Some(Change::Remove(id)) => {
+                    assert!(!now.members[&id].is_voter, "{start}: {id} votes");
                     now.members.remove(&id);
                 }
-                Some(PlannedChange::TransferLeadership(ids)) => now.leader = *ids.first().unwrap(),
-                Some(PlannedChange::LeaveJoint) => unreachable!("no view is joint"),
+                Some(Change::TransferLeadership(ids)) => now.leader = *ids.first().unwrap(),
+                Some(other) => unreachable!("{other:?}"),
             }
         }
         panic!("{start}: no end");

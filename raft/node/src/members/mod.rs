@@ -4,6 +4,9 @@
 //! membership itself. The leader's autopilot brings the voters in line with the kinds, one safe
 //! change at a time, whichever member leads. So every request is idempotent, and a crash during one
 //! leaves nothing to clean up.
+//!
+//! The leader decides everything about its members from `view.rs`. `orders.rs` decides a request,
+//! `autopilot_plan.rs` the next step, and `executor.rs` carries out both.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -12,11 +15,10 @@ use raft_state::store::Store;
 
 use crate::members::admin::AdminClient;
 use crate::members::admin_handler::AdminHandler;
-use crate::members::membership_changes::MembershipChanges;
-use crate::members::observer::ClusterObserver;
-use crate::members::step_down_permit::StepDownPermit;
+use crate::members::executor::Executor;
 use crate::node::context::Context;
 use crate::raft::types::Address;
+use crate::requests::read::read_index::ReadIndexQueue;
 use crate::storage::state::removed_ids::RemovedIds;
 
 pub(crate) mod admin;
@@ -24,33 +26,29 @@ pub(crate) mod admin_handler;
 pub(crate) mod autopilot;
 pub(crate) mod autopilot_plan;
 pub(crate) mod bootstrap;
+pub(crate) mod change;
+pub(crate) mod executor;
 pub(crate) mod feature_level;
 pub(crate) mod kind_change;
-pub(crate) mod membership_changes;
-pub(crate) mod observer;
+pub(crate) mod orders;
 pub(crate) mod recover;
 pub(crate) mod relocation;
 pub(crate) mod removal;
 pub(crate) mod restore;
-pub(crate) mod step_down_permit;
+pub(crate) mod status;
+pub(crate) mod view;
 
 /// Makes the client for requests about the membership. `store` is this member itself, through which
 /// new ids are allocated.
 pub(crate) fn admin(
     context: &Context,
+    read_index: ReadIndexQueue,
     removed_ids: RemovedIds,
     store: Weak<dyn Store>,
 ) -> AdminClient {
-    let Context { config, raft, peers, leader, status, .. } = context.clone();
-    let handler = AdminHandler {
-        raft: raft.clone(),
-        peers: peers.clone(),
-        changes: Arc::new(MembershipChanges::new(raft.clone())),
-        observer: Arc::new(ClusterObserver::new(raft)),
-        removed_ids,
-        policy: config.autopilot,
-        step_down_permit: StepDownPermit::default(),
-    };
+    let Context { peers, leader, status, .. } = context.clone();
+    let executor = Executor::new(context.clone(), read_index);
+    let handler = AdminHandler { context: context.clone(), executor, removed_ids };
     AdminClient { id: context.id(), handler: Arc::new(handler), peers, leader, status, store }
 }
 
@@ -62,9 +60,7 @@ pub(crate) fn start(
     first_members: Option<BTreeMap<u64, Address>>,
 ) {
     let Context { config, raft, peers, status, .. } = context.clone();
-    let changes = admin.handler.changes.clone();
-    let observer = admin.handler.observer.clone();
-    tokio::spawn(autopilot::run(context.clone(), changes, observer));
+    tokio::spawn(autopilot::run(admin.handler.clone()));
     if peers.has_connections() {
         tokio::spawn(relocation::announce(admin.clone(), config.this_member(), status.clone()));
     }

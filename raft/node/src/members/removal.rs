@@ -1,11 +1,12 @@
 //! Removal of a member: it revokes the member's certificates, so that the machine stays out until
 //! it gets a token.
 
-use raft_state::store::{MemberKind, ReadLevel};
+use raft_state::store::MemberKind;
 use raft_state::{ClusterMetadata, MetadataRecord, Revocation, RevocationKind};
 use tokio::time::Instant;
 
 use crate::members::admin::{AdminClient, AdminError};
+use crate::members::orders::no_such_member;
 use crate::peer::certificates::certificate::{Certificate, now_us};
 
 /// Why a member's certificate is not enough to join again.
@@ -36,12 +37,14 @@ impl AdminClient {
     }
 
     async fn revoke_member(&self, id: u64, deadline: Instant) -> Result<(), AdminError> {
-        let members = self.status(deadline).await?.members;
-        let named = members
-            .iter()
-            .map(|known| &known.member)
-            .find(|known| known.id == id && !known.name.is_empty());
-        let Some(member) = named else { return Ok(()) };
+        let members = self.confirmed_members(deadline).await?;
+        let member = match members.iter().find(|member| member.id == id) {
+            Some(member) if !member.name.is_empty() => member,
+            // Nobody has joined under this id.
+            Some(_) => return Ok(()),
+            None if self.handler.removed_ids.contains(id) => return Ok(()),
+            None => return Err(AdminError::Unknown(no_such_member(id))),
+        };
         let earlier =
             self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, &member.name);
         if earlier.is_some_and(|earlier| earlier.member_id >= id) {
@@ -65,11 +68,8 @@ impl AdminClient {
     ) -> Result<Option<RejoinRefusal>, AdminError> {
         // Read the members first. The state that is read afterwards then has the revocation of any
         // member that is leaving or gone.
-        let members = self.status(deadline).await?.members;
-        let staying = || {
-            let all = members.iter().map(|status| &status.member);
-            all.filter(|member| member.kind != MemberKind::Leaving)
-        };
+        let members = self.confirmed_members(deadline).await?;
+        let staying = || members.iter().filter(|member| member.kind != MemberKind::Leaving);
         let name = &certificate.user;
         let removal =
             self.metadata(deadline).await?.revocation(RevocationKind::RemovedMember, name);
@@ -97,9 +97,6 @@ impl AdminClient {
 
     /// The latest metadata of the cluster.
     async fn metadata(&self, deadline: Instant) -> Result<ClusterMetadata, AdminError> {
-        let store = self.store.upgrade().ok_or(AdminError::Stopping)?;
-        let state = store.read(ReadLevel::Linearizable, deadline.into_std()).await;
-        let state = state.map_err(|error| AdminError::DeadlineExceeded(error.to_string()))?;
-        Ok(state.cluster_metadata().clone())
+        Ok(self.latest_state(deadline).await?.cluster_metadata().clone())
     }
 }

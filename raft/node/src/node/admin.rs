@@ -4,14 +4,14 @@ use std::time::Instant;
 
 use raft_state::store::{Member, MemberKind};
 
-use crate::config::Autopilot;
-use crate::members::admin::{AdminError, ClusterStatus};
+use crate::members::admin::AdminError;
 use crate::members::removal::RejoinRefusal;
+use crate::members::status::ClusterStatus;
 use crate::node::Node;
 use crate::peer::certificates::certificate::Certificate;
 
 impl Node {
-    /// The members and their progress, as the leader sees them.
+    /// The members and their progress, as the leader sees them. It needs no quorum.
     ///
     /// # Errors
     /// When no leader answers before the deadline.
@@ -19,9 +19,23 @@ impl Node {
         self.admin.status(deadline.into()).await
     }
 
-    /// When the leader counts members as alive, caught up, dead.
-    pub fn autopilot(&self) -> Autopilot {
-        self.context.config.autopilot
+    /// As [`Node::cluster_status`], once no member is [`Unheard`](crate::Liveness::Unheard).
+    ///
+    /// # Errors
+    /// When no leader can tell before the deadline.
+    pub async fn settled_cluster_status(
+        &self,
+        deadline: Instant,
+    ) -> Result<ClusterStatus, AdminError> {
+        self.admin.settled_status(deadline.into()).await
+    }
+
+    /// The latest committed members, confirmed by a quorum. A refusal may rest on these.
+    ///
+    /// # Errors
+    /// When no quorum answers before the deadline.
+    pub async fn confirmed_members(&self, deadline: Instant) -> Result<Vec<Member>, AdminError> {
+        self.admin.confirmed_members(deadline.into()).await
     }
 
     /// Adds a member as a learner, and returns the id that it has from now on. Autopilot promotes

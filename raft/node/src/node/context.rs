@@ -1,6 +1,7 @@
 //! The context that all tasks of a running member share.
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use raft_state::store::StoreStatus;
 use tokio::sync::watch;
@@ -31,6 +32,8 @@ pub(crate) struct Context {
     pub(crate) leader: watch::Receiver<LeaderView>,
     pub(crate) leader_contact: Arc<LeaderContact>,
     pub(crate) status: watch::Receiver<StoreStatus>,
+    /// Set once this member has found damage for which it must be rebuilt under a new id.
+    pub(crate) is_damaged: Arc<AtomicBool>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) exit: Exit,
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_membership::Position;
-use raft_state::store::{Member, StoreStatus};
+use raft_state::store::StoreStatus;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -17,7 +17,7 @@ use crate::election::leader::LeaderView;
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::node::context::Context;
 use crate::node::metrics::increment;
-use crate::raft::types::{Fatal, NodeId, RaftMetrics, is_only_voter, position};
+use crate::raft::types::{Fatal, NodeId, RaftMetrics, is_only_voter, members, position};
 use crate::requests::read::read_index::ReadIndexQueue;
 use crate::requests::read::readiness::ReadinessProbe;
 
@@ -180,7 +180,7 @@ impl StatusPublisher {
             applied_index: applied.index,
             revision: applied.revision,
             epoch: applied.epoch,
-            members: members(raft),
+            members: members(&raft.membership_config),
             removed,
             refusal: self.write_refusal.current(),
         })
@@ -248,12 +248,6 @@ fn last_quorum(raft: &RaftMetrics) -> Option<Instant> {
         openraft::Instant::elapsed(&*raft.last_quorum_acked?)
     };
     Instant::now().checked_sub(age)
-}
-
-fn members(raft: &RaftMetrics) -> Vec<Member> {
-    let voters: Vec<NodeId> = raft.membership_config.voter_ids().collect();
-    let members = raft.membership_config.membership().nodes();
-    members.map(|(id, address)| address.member(*id, voters.contains(id))).collect()
 }
 
 /// Log entries that each other member lacks. A member that has not answered this leader yet is left

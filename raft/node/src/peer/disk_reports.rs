@@ -20,11 +20,4 @@ impl DiskReports {
     pub(crate) fn has_quorum_with_room(&self) -> bool {
         self.voters - self.full.len() >= majority(self.voters)
     }
-
-    /// Whether a voter would hand over as soon as it led. No leader then chooses it as a successor.
-    /// Otherwise: one follower cannot connect to the leader, which hands over to the full voter,
-    /// which hands back.
-    pub(crate) fn must_not_lead(&self, id: u64) -> bool {
-        self.full.contains(&id) && self.has_quorum_with_room()
-    }
 }

@@ -28,7 +28,11 @@ pub(crate) const BULK_BYTES: usize = 128 << 10;
 /// The entries in flight take this long to reach four followers at 10 Mbit/s.
 const BULK_LASTS: Duration = Duration::from_secs(15);
 
-/// One follower, as its leader sees it.
+/// A member of 0.6.0 reports damage only by asking to step down, several times a second. An answer
+/// without damage counts this long after the last report: the member has restarted.
+const DAMAGE_MEMORY: Duration = Duration::from_secs(5);
+
+/// What one follower has told its leader. Decisions use `members/view.rs`, which is made of this.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Follower {
     round_trips: VecDeque<Duration>,
@@ -38,6 +42,16 @@ pub(crate) struct Follower {
     /// When the latest gap was last seen, and the one before it.
     latest_gap: Option<Instant>,
     earlier_gap: Option<Instant>,
+    damage: Option<DamageReports>,
+    /// When this leader first saw that it is being removed.
+    pub(crate) leaving_since: Option<Instant>,
+}
+
+/// When a follower reported that it is damaged.
+#[derive(Clone, Copy, Debug)]
+struct DamageReports {
+    first: Instant,
+    last: Instant,
 }
 
 impl Follower {
@@ -86,14 +100,50 @@ impl Follower {
         }
         self.round_trips.push_back(round_trip);
         self.answered = Some(Instant::now());
+        if report.is_damaged {
+            self.record_damage();
+        }
+        self.damage.take_if(|damage| damage.last.elapsed() > DAMAGE_MEMORY);
         self.report = report;
+    }
+
+    pub(crate) fn record_damage(&mut self) {
+        let now = Instant::now();
+        self.damage.get_or_insert(DamageReports { first: now, last: now }).last = now;
+    }
+
+    /// The time since it first reported damage; `None` when it is sound.
+    pub(crate) fn damaged_for(&self) -> Option<Duration> {
+        self.damage.map(|damage| damage.first.elapsed())
+    }
+
+    pub(crate) fn record_leaving(&mut self) {
+        self.leaving_since.get_or_insert_with(Instant::now);
+    }
+}
+
+/// What this member has heard in the latest term that it led.
+#[derive(Debug, Default)]
+struct Term {
+    number: u64,
+    began: Option<Instant>,
+    followers: BTreeMap<u64, Follower>,
+}
+
+impl Term {
+    /// Forgets an earlier term, and returns when this one began.
+    fn enter(&mut self, number: u64) -> Instant {
+        if number > self.number {
+            *self = Self { number, ..Self::default() };
+        }
+        *self.began.get_or_insert_with(Instant::now)
     }
 }
 
 /// The followers of this member while it leads.
 #[derive(Debug, Default)]
 pub(crate) struct Followers {
-    all: Mutex<BTreeMap<u64, Follower>>,
+    term: Mutex<Term>,
     /// Notified at each answer.
     pub(crate) answered: Notify,
     /// Whether no quorum has answered within the election timeout.
@@ -108,15 +158,25 @@ pub(crate) struct Followers {
 
 impl Followers {
     pub(crate) fn get(&self, id: u64) -> Follower {
-        self.all.lock().get(&id).cloned().unwrap_or_default()
+        self.term.lock().followers.get(&id).cloned().unwrap_or_default()
     }
 
-    pub(crate) fn update(&self, id: u64, change: impl FnOnce(&mut Follower)) {
-        change(self.all.lock().entry(id).or_default());
+    /// When this member began to lead in this term.
+    pub(crate) fn leading_since(&self, term: u64) -> Instant {
+        self.term.lock().enter(term)
+    }
+
+    /// Records what the leader of this term has learned. Late answers to earlier terms are ignored.
+    pub(crate) fn update(&self, term: u64, id: u64, change: impl FnOnce(&mut Follower)) {
+        let mut latest = self.term.lock();
+        latest.enter(term);
+        if latest.number == term {
+            change(latest.followers.entry(id).or_default());
+        }
     }
 
     pub(crate) fn clear(&self) {
-        self.all.lock().clear();
+        self.term.lock().followers.clear();
         *self.disks.lock() = DiskReports::default();
     }
 
@@ -135,6 +195,28 @@ impl Followers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn answers_to_an_earlier_leader_do_not_count() {
+        let followers = Followers::default();
+        let answer = |it: &mut Follower| it.record_answer(Duration::ZERO, Default::default());
+        followers.update(1, 2, answer);
+        assert!(followers.get(2).answered.is_some());
+        followers.leading_since(3);
+        followers.update(1, 2, answer);
+        assert_eq!(followers.get(2).answered, None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn damage_is_forgotten_only_by_a_much_later_answer() {
+        let mut follower = Follower::default();
+        follower.record_damage();
+        follower.record_answer(Duration::ZERO, pb::FollowerReport::default());
+        tokio::time::advance(DAMAGE_MEMORY * 2).await;
+        assert_eq!(follower.damaged_for(), Some(DAMAGE_MEMORY * 2));
+        follower.record_answer(Duration::ZERO, pb::FollowerReport::default());
+        assert_eq!(follower.damaged_for(), None);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn only_answers_that_are_late_for_their_link_are_gaps() {

@@ -32,6 +32,7 @@ impl HeartbeatStream {
         peer: u64,
         request: pb::AppendRequest,
     ) -> Result<pb::AppendResponse, Status> {
+        let term = request.leader.map_or(0, |leader| leader.term);
         let round_trip = peers.followers.get(peer).round_trip();
         let interval = peers.timeouts.timing.heartbeat;
         let repeat_after = (round_trip * 2).clamp(interval / 4, interval);
@@ -54,7 +55,7 @@ impl HeartbeatStream {
             let Ok(answer) = timeout_at(repeat_at, self.0.next()).await else {
                 repeat_at = Instant::now() + repeat_after;
                 waited += repeat_after;
-                peers.followers.update(peer, |follower| follower.record_wait(waited));
+                peers.followers.update(term, peer, |follower| follower.record_wait(waited));
                 if !peers.pause.is_silent() {
                     self.0.send(heartbeat())?;
                 }
@@ -69,7 +70,7 @@ impl HeartbeatStream {
                 let report = answer.report.clone().unwrap_or_default();
                 peers
                     .followers
-                    .update(peer, |follower| follower.record_answer(sent.elapsed(), report));
+                    .update(term, peer, |follower| follower.record_answer(sent.elapsed(), report));
                 peers.followers.answered.notify_waiters();
                 return Ok(answer);
             }

@@ -135,6 +135,12 @@ pub(crate) fn is_joint_quorum(sets: &[BTreeSet<NodeId>], has: impl Fn(&NodeId) -
     sets.iter().all(|set| set.iter().filter(|id| has(id)).count() >= majority(set.len()))
 }
 
+/// The members of a membership, as the layers above see them.
+pub(crate) fn members(membership: &StoredMembership) -> Vec<Member> {
+    let voters: Vec<NodeId> = membership.voter_ids().collect();
+    membership.nodes().map(|(id, address)| address.member(*id, voters.contains(id))).collect()
+}
+
 /// Whether no other member votes.
 pub(crate) fn is_only_voter(membership: &StoredMembership, id: NodeId) -> bool {
     membership.voter_ids().eq([id])

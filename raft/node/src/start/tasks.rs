@@ -61,6 +61,7 @@ pub(super) fn start(
         leader,
         leader_contact: Arc::default(),
         status,
+        is_damaged: Arc::default(),
         metrics: shared.metrics,
         exit: shared.hooks.exit,
     };
@@ -90,7 +91,7 @@ pub(super) fn start(
         write_refusal: responder.write_refusal.clone(),
         is_stopping: Arc::default(),
         is_removed: Arc::default(),
-        admin: members::admin(&context, shared.removed_ids, node.clone()),
+        admin: members::admin(&context, read_index.clone(), shared.removed_ids, node.clone()),
         membership: membership_sender.subscribe(),
         closing: port.closing,
         ending: watch::Sender::new(false),

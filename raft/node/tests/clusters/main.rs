@@ -20,3 +20,5 @@ mod rollback;
 mod settings;
 mod slow_network;
 mod snapshots;
+mod stepping_down;
+mod uncommitted_changes;

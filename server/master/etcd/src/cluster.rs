@@ -10,6 +10,16 @@ use crate::local_member::Membership;
 use crate::reconfig_check::Change;
 use crate::status::Status;
 
+fn find(members: &[Member], id: u64) -> Result<&Member, Status> {
+    members.iter().find(|member| member.id == id).ok_or(Status::MEMBER_NOT_FOUND)
+}
+
+/// Refuses a peer address that belongs to another member than `owner`.
+fn check_unused(members: &[Member], address: &str, owner: Option<u64>) -> Result<(), Status> {
+    let conflicts = |other: &Member| Some(other.id) != owner && other.peer_address == address;
+    if members.iter().any(conflicts) { Err(Status::PEER_URL_EXISTS) } else { Ok(()) }
+}
+
 impl EtcdApi {
     pub(crate) async fn member_list(
         &self,
@@ -34,9 +44,7 @@ impl EtcdApi {
         deadline: Instant,
     ) -> Result<pb::MemberAddResponse, Status> {
         let address = peer_address(&request.peer_ur_ls, self.settings.peer_scheme)?;
-        if self.members(deadline).await?.iter().any(|member| member.peer_address == address) {
-            return Err(Status::PEER_URL_EXISTS);
-        }
+        self.check_members(|members| check_unused(members, &address, None), deadline).await?;
         self.check_reconfig(Change::Add, deadline).await?;
 
         let id = self.membership()?.add(address, request.is_learner, deadline).await?;
@@ -50,7 +58,7 @@ impl EtcdApi {
         request: pb::MemberRemoveRequest,
         deadline: Instant,
     ) -> Result<pb::MemberRemoveResponse, Status> {
-        self.member(request.id, deadline).await?;
+        self.check_members(|members| find(members, request.id).map(drop), deadline).await?;
         self.check_reconfig(Change::Remove(request.id), deadline).await?;
         self.membership()?.remove(request.id, deadline).await?;
         let members = self.member_messages(&self.members(deadline).await?);
@@ -62,9 +70,10 @@ impl EtcdApi {
         request: pb::MemberPromoteRequest,
         deadline: Instant,
     ) -> Result<pb::MemberPromoteResponse, Status> {
-        if self.member(request.id, deadline).await?.voter {
-            return Err(Status::MEMBER_NOT_LEARNER);
-        }
+        let is_learner = |members: &[Member]| {
+            if find(members, request.id)?.voter { Err(Status::MEMBER_NOT_LEARNER) } else { Ok(()) }
+        };
+        self.check_members(is_learner, deadline).await?;
         self.membership()?.promote(request.id, deadline).await?;
         let members = self.member_messages(&self.members(deadline).await?);
         Ok(pb::MemberPromoteResponse { header: Some(self.cluster_header()), members })
@@ -76,11 +85,11 @@ impl EtcdApi {
         deadline: Instant,
     ) -> Result<pb::MemberUpdateResponse, Status> {
         let address = peer_address(&request.peer_ur_ls, self.settings.peer_scheme)?;
-        self.member(request.id, deadline).await?;
-        let conflicts = |other: &Member| other.id != request.id && other.peer_address == address;
-        if self.members(deadline).await?.iter().any(conflicts) {
-            return Err(Status::PEER_URL_EXISTS);
-        }
+        let can_move = |members: &[Member]| {
+            find(members, request.id)?;
+            check_unused(members, &address, Some(request.id))
+        };
+        self.check_members(can_move, deadline).await?;
 
         self.membership()?.update(request.id, address, deadline).await?;
         let members = self.member_messages(&self.members(deadline).await?);
@@ -92,7 +101,7 @@ impl EtcdApi {
         check.permit(change, &self.membership()?.voters(deadline).await?)
     }
 
-    /// The members, confirmed by the leader if this member can ask it.
+    /// The members, as the leader lists them if this member can ask it.
     async fn members(&self, deadline: Instant) -> Result<Vec<Member>, Status> {
         match self.member.membership() {
             Some(members) => members.list(deadline).await,
@@ -100,9 +109,17 @@ impl EtcdApi {
         }
     }
 
-    async fn member(&self, id: u64, deadline: Instant) -> Result<Member, Status> {
-        let members = self.members(deadline).await?;
-        members.into_iter().find(|member| member.id == id).ok_or(Status::MEMBER_NOT_FOUND)
+    /// Checks a change against the members. A refusal needs a quorum, because the leader's list may
+    /// be outdated. Passing needs none, because a member's new address may be what restores one.
+    async fn check_members(
+        &self,
+        check: impl Fn(&[Member]) -> Result<(), Status>,
+        deadline: Instant,
+    ) -> Result<(), Status> {
+        match (check(&self.members(deadline).await?), self.member.membership()) {
+            (Err(_), Some(membership)) => check(&membership.confirmed_list(deadline).await?),
+            (result, _) => result,
+        }
     }
 
     fn membership(&self) -> Result<&dyn Membership, Status> {

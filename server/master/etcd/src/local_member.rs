@@ -41,6 +41,12 @@ pub trait Membership: Send + Sync {
     /// When no leader answers before the deadline.
     fn list(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<Member>, Status>>;
 
+    /// The latest committed members, confirmed by a quorum.
+    ///
+    /// # Errors
+    /// When no quorum answers before the deadline.
+    fn confirmed_list(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<Member>, Status>>;
+
     /// The voters, and whether they answer.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;
-use raft_node::{AdminError, ClusterStatus, Identity, Node, Revocations};
+use raft_node::{AdminError, ClusterStatus, Identity, Liveness, Node, Revocations};
 use raft_state::store::{self, BoxFuture, MemberKind, Store, StoreStatus};
 use raft_state::{Feature, Keyring};
 use tokio::sync::watch;
@@ -145,8 +145,8 @@ impl EtcdMember {
         })
     }
 
-    async fn cluster_status(&self, deadline: Instant) -> Result<ClusterStatus, Status> {
-        let status = self.node.cluster_status(deadline).await;
+    async fn settled_status(&self, deadline: Instant) -> Result<ClusterStatus, Status> {
+        let status = self.node.settled_cluster_status(deadline).await;
         status.map_err(|error| etcd_status(&error, Status::TIMEOUT))
     }
 }
@@ -240,19 +240,29 @@ impl LocalMember for EtcdMember {
 impl Membership for EtcdMember {
     fn list(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<store::Member>, Status>> {
         Box::pin(async move {
-            let status = self.cluster_status(deadline).await?;
+            let status = self.node.cluster_status(deadline).await;
+            let status = status.map_err(|error| etcd_status(&error, Status::TIMEOUT))?;
             Ok(status.members.into_iter().map(|progress| progress.member).collect())
+        })
+    }
+
+    fn confirmed_list(
+        &self,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Vec<store::Member>, Status>> {
+        Box::pin(async move {
+            let members = self.node.confirmed_members(deadline).await;
+            members.map_err(|error| etcd_status(&error, Status::TIMEOUT))
         })
     }
 
     fn voters(&self, deadline: Instant) -> BoxFuture<'_, Result<Vec<VoterHealth>, Status>> {
         Box::pin(async move {
-            let status = self.cluster_status(deadline).await?;
+            let status = self.settled_status(deadline).await?;
             let voters = status.members.iter().filter(|progress| progress.member.voter);
             let health = voters.map(|voter| VoterHealth {
                 id: voter.member.id,
-                is_alive: voter.member.id == status.leader
-                    || voter.silent < self.node.autopilot().fresh,
+                is_alive: voter.liveness == Liveness::Alive,
             });
             Ok(health.collect())
         })
@@ -283,21 +293,17 @@ impl Membership for EtcdMember {
 
     fn promote(&self, id: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>> {
         Box::pin(async move {
-            let status = self.cluster_status(deadline).await?;
+            let status = self.settled_status(deadline).await?;
             let learner = status
                 .members
                 .iter()
                 .find(|progress| progress.member.id == id)
                 .ok_or(Status::MEMBER_NOT_FOUND)?;
-            let policy = self.node.autopilot();
-            let has_started = !learner.member.name.is_empty();
-            let lag = status.last_index.saturating_sub(learner.matched_index);
-            if !has_started || learner.silent >= policy.fresh || lag > policy.lag_entries {
+            if learner.liveness != Liveness::Alive || !learner.is_caught_up {
                 tracing::debug!(
                     id,
-                    has_started,
-                    silent = ?learner.silent,
-                    lag,
+                    ?learner.liveness,
+                    learner.is_caught_up,
                     "not promoting the learner: it is not ready"
                 );
                 return Err(Status::LEARNER_NOT_READY);

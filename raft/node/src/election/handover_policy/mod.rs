@@ -3,17 +3,19 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use raft_membership::MemberId;
 use tokio::time::Instant;
 
 use crate::election::observation::Observation;
 use crate::election::quorum_check::{Quorum, QuorumCheck};
 use crate::election::symptoms::{Replication, SymptomTimers, Symptoms};
-use crate::raft::types::{LogId, NodeId};
+use crate::raft::types::LogId;
 
 /// How often a member may give way within [`ATTEMPTS_WITHIN`]. Otherwise: all links are bad, each
 /// leader finds that its entries are stuck, and the cluster does nothing but elect.
 ///
-/// Flapping links have an allowance of their own. A stuck or full disk needs none.
+/// Flapping links have an allowance of their own. So has damage, because a successor of 0.6.0 does
+/// not report its own, and hands back. A stuck or full disk needs none.
 const ATTEMPTS: usize = 3;
 const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 
@@ -22,6 +24,7 @@ const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 pub(super) enum Reason {
     StuckDisk,
     FullDisk,
+    DamagedDisk,
     /// Followers cannot connect to it, and could to another voter.
     Unreachable,
     LowerPriority,
@@ -45,14 +48,14 @@ pub(super) enum Action {
     Stay(StayReason),
     /// Raft's leadership transfer: the successor gets the last entries, and then campaigns.
     Transfer {
-        to: NodeId,
+        to: MemberId,
         reason: Reason,
     },
     /// A transfer that does not wait for the last entries, because the link to the successor is
     /// bad. The successor campaigns with the log that it has.
     TransferWithoutCatchUp {
         /// The voters on this side of the bad link. The successor is one of the others.
-        same_side: BTreeSet<NodeId>,
+        same_side: BTreeSet<MemberId>,
         reason: Reason,
     },
     /// The leader falls silent from the next check on, so that the others hold an election.
@@ -67,7 +70,7 @@ pub(super) struct Decision {
     /// Whether it sends nothing until the next check.
     pub(super) is_silent: bool,
     pub(super) quorum: Quorum,
-    pub(super) locked_out: Vec<NodeId>,
+    pub(super) locked_out: Vec<MemberId>,
 }
 
 /// The state of the decision. The allowances outlast a term.
@@ -76,6 +79,7 @@ pub(super) struct HandoverPolicy {
     term: Term,
     allowance: Allowance,
     flapping_allowance: Allowance,
+    damage_allowance: Allowance,
 }
 
 #[derive(Default)]
@@ -136,9 +140,11 @@ impl HandoverPolicy {
         // A comparison with the other disks has shown that the fault is this member's own.
         let is_exempt =
             matches!(action, Action::Transfer { reason: Reason::StuckDisk | Reason::FullDisk, .. });
-        let is_flapping = symptoms.same_side.is_some();
-        let allowance =
-            if is_flapping { &mut self.flapping_allowance } else { &mut self.allowance };
+        let allowance = match action {
+            Action::Transfer { reason: Reason::DamagedDisk, .. } => &mut self.damage_allowance,
+            _ if symptoms.same_side.is_some() => &mut self.flapping_allowance,
+            _ => &mut self.allowance,
+        };
         if !is_exempt && !allowance.take(seen.now) {
             return Action::Stay(StayReason::TooManyAttempts);
         }
@@ -164,6 +170,7 @@ fn remedy(seen: &Observation, symptoms: &Symptoms, has_tried_across: bool) -> Op
     let transfers = [
         (symptoms.faster_disk, Reason::StuckDisk),
         (symptoms.disk_with_room, Reason::FullDisk),
+        (symptoms.sound_disk, Reason::DamagedDisk),
         (symptoms.more_reachable, Reason::Unreachable),
         (symptoms.preferred, Reason::LowerPriority),
     ];
@@ -184,14 +191,14 @@ fn remedy(seen: &Observation, symptoms: &Symptoms, has_tried_across: bool) -> Op
         Replication::Moving | Replication::Waiting => None,
         Replication::Stalled if has_tried_across => Some(Action::PauseForElection),
         Replication::Stalled => {
-            let reached = seen.others.iter().filter(|voter| voter.matched > seen.committed);
+            let reached = seen.others().filter(|voter| voter.matched > seen.committed);
             let same_side = reached.map(|voter| voter.id).collect();
             Some(Action::TransferWithoutCatchUp { same_side, reason: Reason::StalledReplication })
         }
     }
 }
 
-/// A full disk is not a fault: followers report it, and may lead again as soon as they have room.
+/// A full or damaged disk is not a fault here: followers report it for as long as it lasts.
 fn has_fault(symptoms: &Symptoms) -> bool {
     symptoms.faster_disk.is_some()
         || symptoms.more_reachable.is_some()

@@ -1,8 +1,9 @@
 use super::Action::{PauseForElection, Transfer, TransferWithoutCatchUp};
 use super::Reason::*;
 use super::*;
-use crate::election::observation::AckedAt;
-use crate::election::observation::fixtures::{entry, fill_disks, healthy, voter};
+use crate::election::observation::fixtures::{damage_disks, entry, fill_disks, healthy, voter};
+use crate::members::view::AckedAt;
+use crate::members::view::fixtures::id;
 
 const CHECK: Duration = Duration::from_millis(25);
 const SECOND: Duration = Duration::from_secs(1);
@@ -44,7 +45,7 @@ fn higher_priority(seen: &mut Observation, _: u64) {
 }
 
 fn stalled_entry(seen: &mut Observation, _: u64) {
-    seen.last_index = Some(11);
+    seen.cluster.last_index = Some(11);
 }
 
 /// No quorum has answered for this long.
@@ -59,14 +60,34 @@ fn flapping(seen: &mut Observation, ms: u64) {
     if ms % 400 < 300 {
         unanswered(seen, ms % 400);
     }
-    seen.others.iter_mut().for_each(|voter| voter.gaps = 2);
+    seen.cluster.members.values_mut().for_each(|voter| voter.gaps = 2);
 }
 
 #[test]
 fn a_leader_gives_way_for_a_fault_that_lasts() {
     let across = |reason| TransferWithoutCatchUp { same_side: BTreeSet::new(), reason };
-    let cases: [(&str, Fault, u64, Action); 11] = [
-        ("a full disk", |seen, _| fill_disks(seen, &[1]), 0, Transfer { to: 3, reason: FullDisk }),
+    let cases: [(&str, Fault, u64, Action); 13] = [
+        (
+            "damage, and 3 has some too",
+            |seen, _| damage_disks(seen, &[1, 3]),
+            0,
+            Transfer { to: id(2), reason: DamagedDisk },
+        ),
+        (
+            "a full disk, and both others are damaged",
+            |seen, _| {
+                fill_disks(seen, &[1]);
+                damage_disks(seen, &[2, 3]);
+            },
+            0,
+            Transfer { to: id(3), reason: FullDisk },
+        ),
+        (
+            "a full disk",
+            |seen, _| fill_disks(seen, &[1]),
+            0,
+            Transfer { to: id(3), reason: FullDisk },
+        ),
         (
             "a full disk, and a follower that connects to nobody",
             |seen, _| {
@@ -74,17 +95,17 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
                 voter(seen, 3).report.unreached = vec![1, 2];
             },
             0,
-            Transfer { to: 2, reason: FullDisk },
+            Transfer { to: id(2), reason: FullDisk },
         ),
-        ("a stuck log", stuck_disk, 1500, Transfer { to: 3, reason: StuckDisk }),
+        ("a stuck log", stuck_disk, 1500, Transfer { to: id(3), reason: StuckDisk }),
         (
             "a stuck apply",
             |seen, _| seen.applied = entry(9),
             1500,
-            Transfer { to: 3, reason: StuckDisk },
+            Transfer { to: id(3), reason: StuckDisk },
         ),
-        ("a locked-out follower", locked_out, 600, Transfer { to: 3, reason: Unreachable }),
-        ("a higher priority", higher_priority, 5000, Transfer { to: 2, reason: LowerPriority }),
+        ("a locked-out follower", locked_out, 600, Transfer { to: id(3), reason: Unreachable }),
+        ("a higher priority", higher_priority, 5000, Transfer { to: id(2), reason: LowerPriority }),
         ("flapping links", flapping, 600, across(FlappingLinks)),
         ("an entry that arrives nowhere", stalled_entry, 600, across(StalledReplication)),
         (
@@ -112,7 +133,7 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
                 voter(seen, 2).matched = entry(11);
             },
             1500,
-            Transfer { to: 2, reason: StuckDisk },
+            Transfer { to: id(2), reason: StuckDisk },
         ),
     ];
     for (case, fault, at_ms, action) in cases {
@@ -122,12 +143,20 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
 
 #[test]
 fn a_leader_stays_where_no_other_would_do_better() {
-    let cases: [(&str, Fault); 12] = [
+    let cases: [(&str, Fault); 14] = [
         ("no fault", |_, _| {}),
+        ("two are damaged, and the third is down", |seen, _| {
+            damage_disks(seen, &[1, 2]);
+            voter(seen, 3).silence = None;
+        }),
+        ("two are damaged, and the third is full", |seen, _| {
+            damage_disks(seen, &[1, 2]);
+            fill_disks(seen, &[3]);
+        }),
         ("a majority of disks is full", |seen, _| fill_disks(seen, &[1, 2])),
         ("a full disk, and the others have yet to report", |seen, _| {
             fill_disks(seen, &[1]);
-            seen.disks.with_room.clear();
+            seen.cluster.disks.with_room.clear();
         }),
         ("a locked-out follower, and the third is full", |seen, ms| {
             locked_out(seen, ms);
@@ -172,11 +201,12 @@ fn a_leader_stays_where_no_other_would_do_better() {
 }
 
 #[test]
-fn only_its_disk_makes_a_leader_give_way_often() {
+fn only_a_stuck_or_full_disk_makes_a_leader_give_way_often() {
     let times = |fault, length| -> Vec<u64> {
         attempts(fault, length).into_iter().map(|(ms, _)| ms).collect()
     };
     assert_eq!(times(locked_out, SECOND * 61), [600, 900, 1200, 60_600, 60_900]);
+    assert_eq!(times(|seen, _| damage_disks(seen, &[1]), SECOND * 10), [0, 300, 600]);
     assert_eq!(times(stuck_disk, SECOND * 3), [1500, 1800, 2100, 2400, 2700]);
     assert_eq!(times(|seen, _| fill_disks(seen, &[1]), SECOND), [0, 300, 600, 900]);
 }

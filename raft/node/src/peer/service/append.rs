@@ -175,15 +175,18 @@ impl AppendContext {
 
     fn report(&self) -> pb::FollowerReport {
         let Context { peers, leader_contact, status, .. } = &self.member;
+        let is_damaged = self.member.is_damaged.load(Ordering::Relaxed);
         pb::FollowerReport {
             timing: Some(peers.timeouts.to_pb()),
             received_bytes: leader_contact.received_bytes.load(Ordering::Relaxed),
             writing_us: peers.timeouts.writes.waiting().map(micros),
             scheduling_delay_us: micros(peers.timeouts.scheduling_delay()),
             may_lead: status.borrow().ready
+                && !is_damaged
                 && self.disk_space.free() == FreeSpace::Enough
                 && !peers.pause.declines_leadership(),
             unreached: peers.unreached(),
+            is_damaged,
         }
     }
 }

@@ -42,7 +42,7 @@ pub fn status(
             member.id,
             role(status, member),
             or_dash(lag(report, member)),
-            silence(member.silent_ms),
+            silence(member),
             member.api_address,
             member.note
         );
@@ -206,8 +206,11 @@ fn commit_index(status: &v1::ClusterStatusResponse, report: &ClusterReport) -> O
     Some(report.summary.commit_index?.min(index(status.last_index)))
 }
 
-fn silence(ms: u64) -> String {
+fn silence(member: &v1::ClusterMember) -> String {
+    let ms = member.silent_ms;
     match ms {
+        // It has not answered a leader that was just elected.
+        0..1000 if member.timing.is_none() => "?".to_owned(),
         0..1000 => "-".to_owned(),
         1000..120_000 => format!("{}s", ms / 1000),
         _ => format!("{}m", ms / 60_000),

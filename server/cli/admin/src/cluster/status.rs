@@ -61,7 +61,10 @@ async fn report_or_empty(access: &Options) -> ClusterReport {
 
 fn has_quorum(status: &v1::ClusterStatusResponse) -> bool {
     let voters = || status.members.iter().filter(|member| member.voter);
-    voters().filter(|member| member.silent_ms < SILENT_MS).count() > voters().count() / 2
+    // A member has no timing until it has answered this leader.
+    let answers =
+        |member: &&v1::ClusterMember| member.timing.is_some() && member.silent_ms < SILENT_MS;
+    voters().filter(answers).count() > voters().count() / 2
 }
 
 /// Asks until a report shows that no master leads.

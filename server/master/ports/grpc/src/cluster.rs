@@ -40,13 +40,18 @@ impl Service {
 
         let status =
             self.node.cluster_status(until).await.map_err(|error| from_admin_error(&error))?;
-        let members = || status.members.iter().map(|progress| &progress.member);
+        let mut members: Vec<_> = status.members.into_iter().map(|it| it.member).collect();
+        // The leader's list may be outdated, so a refusal needs a quorum.
+        if members.iter().all(|member| member.name != text) {
+            let confirmed = self.node.confirmed_members(until).await;
+            members = confirmed.map_err(|error| from_admin_error(&error))?;
+        }
         // While a replaced master is a member under two ids, its name means the newer.
-        if let Some(named) = members().rev().find(|member| member.name == text) {
+        if let Some(named) = members.iter().rev().find(|member| member.name == text) {
             return Ok(named.id);
         }
 
-        let names: Vec<&str> = members().map(|member| member.name.as_str()).collect();
+        let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
         let names = names.join(", ");
         Err(Status::not_found(format!("no member is called {text}: the members are {names}")))
     }
