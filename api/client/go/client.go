@@ -31,6 +31,8 @@ const (
 	// The shortest interval that gRPC allows. Pings close a silent connection that no sign of life is asked on.
 	pingInterval = 10 * time.Second
 	pingLimit    = 5 * time.Second
+	// A fixed window of HTTP/2, enough for 20 MB/s at 200 ms. To adapt one, gRPC would answer each sign of life with a ping.
+	windowBytes = 4 << 20
 	// The largest message that a master sends.
 	responseBytesMax = 64 << 20
 )

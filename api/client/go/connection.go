@@ -39,6 +39,8 @@ func (c *Client) connect(master string) *connection {
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(handshaker{credentials.NewTLS(c.certificates.lastUsable.Load()), c.certificates, conn}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: pingInterval, Timeout: pingLimit}),
+		grpc.WithInitialWindowSize(windowBytes),
+		grpc.WithInitialConnWindowSize(windowBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(responseBytesMax)),
 	}
 	if dial := c.proxyDialer(master); dial != nil {

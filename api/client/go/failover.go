@@ -170,13 +170,7 @@ func (f *failover) superviseLocked(who waiter) time.Duration {
 
 	if f.current.isSuspect(now, patience) {
 		f.doubt.begin(now)
-		if f.search.advance(now, patience, len(f.masters)) {
-			if len(f.candidates) == searchWidth(len(f.masters)) {
-				f.releaseLocked(f.candidates[0])
-				f.candidates = f.candidates[1:]
-			}
-			f.candidates = append(f.candidates, f.openLocked(f.current.number+f.search.opened))
-		}
+		f.widenSearchLocked(now, patience)
 		for _, candidate := range f.candidates {
 			f.askLocked(candidate, patience, streamWaiter)
 		}
@@ -188,6 +182,21 @@ func (f *failover) superviseLocked(who waiter) time.Duration {
 		f.logger.Warn("no master answers and has a leader; still trying")
 	}
 	return patience
+}
+
+// widenSearchLocked opens another candidate if one is due. One that has not answered yet is never replaced: further
+// handshakes would only add to an overload.
+func (f *failover) widenSearchLocked(now time.Time, patience time.Duration) {
+	isFull := len(f.candidates) == searchWidth(len(f.masters))
+	unfit := slices.IndexFunc(f.candidates, func(candidate *connection) bool { return !candidate.isFit() })
+	if isFull && unfit < 0 || !f.search.advance(now, patience, len(f.masters)) {
+		return
+	}
+	if isFull {
+		f.releaseLocked(f.candidates[unfit])
+		f.candidates = slices.Delete(f.candidates, unfit, unfit+1)
+	}
+	f.candidates = append(f.candidates, f.openLocked(f.current.number+f.search.opened))
 }
 
 func (f *failover) askLocked(conn *connection, patience time.Duration, who waiter) {

@@ -65,9 +65,7 @@ class Failover:
         self.ask(now, self.current, waiter)
         if self.current.liveness.is_suspect(now, patience):
             self._doubt.begin(now)
-            if self._search.advance(now, patience):
-                candidate = self._connect(self.current.number + self._search.opened)
-                self._candidates = [*self._candidates, candidate][-self._search.width :]
+            self._widen_search(now, patience)
             for candidate in self._candidates:
                 self.ask(now, candidate, Waiter.STREAM)
 
@@ -118,6 +116,16 @@ class Failover:
         if failed is self.current:
             self._doubt.begin(now)
             self._switch(self._connect(failed.number + 1), reason)
+
+    def _widen_search(self, now: float, patience: float) -> None:
+        """Opens another candidate if one is due. One that has not answered yet stays: further handshakes would add to an overload."""
+        is_full = len(self._candidates) == self._search.width
+        unfit = [candidate for candidate in self._candidates if not candidate.liveness.is_fit()]
+        if (is_full and not unfit) or not self._search.advance(now, patience):
+            return
+        if is_full:
+            self._candidates.remove(unfit[0])
+        self._candidates.append(self._connect(self.current.number + self._search.opened))
 
     def _confirm(self) -> None:
         """The master in use serves."""

@@ -330,7 +330,7 @@ impl<'a> Call<'a> {
         }
 
         if is_transient(&status) || (self.retry.is_write() && is_outcome_open(&status)) {
-            self.prepare_retry(&attempt, status)
+            self.prepare_retry(&attempt, &status)
         } else if self.retry.is_write() && is_inconclusive(&status) {
             self.progress.may_be_applied |= status.code() == Code::Internal
                 && !was_not_applied(&status)
@@ -357,23 +357,23 @@ impl<'a> Call<'a> {
     }
 
     /// Sets the pause after a transient failure. Fails if the call cannot go on.
-    fn prepare_retry(&mut self, attempt: &Attempt, status: Status) -> Result<(), Error> {
+    fn prepare_retry(&mut self, attempt: &Attempt, status: &Status) -> Result<(), Error> {
         let now = Instant::now();
-        self.record(attempt, &status);
+        self.record(attempt, status);
         if now < self.deadline {
-            self.masters.failover.fail_over(&attempt.connection, &status);
+            self.masters.failover.fail_over(&attempt.connection, status);
         }
         if self.retry == RetryPolicy::IfNotApplied && self.progress.may_be_applied {
             return Err(self.give_up());
         }
         if self.attempts.is_empty() && !self.progress.may_be_applied {
-            self.backoff.check_trust(&status).map_err(|error| self.undecided(error))?;
+            self.backoff.check_trust(status).map_err(|error| self.undecided(error))?;
         }
 
         // An attempt that the deadline cuts off would turn a certain refusal into an unknown
         // outcome.
         let margin =
-            if is_throttled(&status) { self.masters.failover.patience() } else { Duration::ZERO };
+            if is_throttled(status) { self.masters.failover.patience() } else { Duration::ZERO };
         let paused_until = now + self.backoff.next();
         self.paused_until = Some(paused_until);
         if self.attempts.is_empty() && paused_until + margin >= self.deadline {

@@ -99,7 +99,7 @@ impl<R: Fn(&Arc<Connection>, Sign)> Probe<R> {
         if let Err(status) = outcome {
             // A refusal, such as for lack of memory, shows that the master answers.
             let is_answer = !is_from_transport(&status) && status.code() != Code::Unavailable;
-            self.asked_at = self.asked_at.filter(|_| is_answer);
+            self.asked_at = None;
             self.record(is_answer);
         }
     }

@@ -4,7 +4,6 @@
 //! client that is not used sends nothing. The client leaves a suspect master only for one that has
 //! given a sign of life, so it stays where it is when all are slow.
 
-use std::collections::VecDeque;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -36,7 +35,7 @@ struct State {
     doubt: Doubt,
     search: Search,
     /// The connections of the search, the oldest first.
-    candidates: VecDeque<Arc<Connection>>,
+    candidates: Vec<Arc<Connection>>,
 }
 
 impl State {
@@ -173,12 +172,7 @@ impl Failover {
 
         if current.liveness().is_suspect(now, patience) {
             state.doubt.begin(now);
-            if let Some(offset) = state.search.advance(now, patience, self.masters()) {
-                if state.candidates.len() == Search::width(self.masters()) {
-                    state.candidates.pop_front();
-                }
-                state.candidates.push_back(self.connect(current.number + offset));
-            }
+            self.widen_search(&mut state, now, patience);
             for candidate in &state.candidates {
                 self.ask(candidate, patience, Waiter::Stream);
             }
@@ -188,6 +182,22 @@ impl Failover {
             tracing::warn!("no master answers and has a leader; still trying");
         }
         patience
+    }
+
+    /// Opens another candidate if one is due. One that has not answered yet is never replaced:
+    /// further handshakes would only add to an overload.
+    fn widen_search(&self, state: &mut State, now: Instant, patience: Duration) {
+        let is_full = state.candidates.len() == Search::width(self.masters());
+        let unfit = state.candidates.iter().position(|candidate| !candidate.liveness().is_fit());
+        if is_full && unfit.is_none() {
+            return;
+        }
+
+        let Some(offset) = state.search.advance(now, patience, self.masters()) else { return };
+        if is_full && let Some(index) = unfit {
+            state.candidates.remove(index);
+        }
+        state.candidates.push(self.connect(self.current().number + offset));
     }
 
     pub(super) fn ask(

@@ -5,9 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
+use tokio_stream::StreamExt;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Response;
 use tonic::codegen::BoxStream;
+use tonic_health::pb::health_client::HealthClient;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
@@ -19,6 +21,31 @@ const ENDLESS: Duration = Duration::from_secs(600);
 
 /// A master that gives signs of life, or is silent.
 struct Master(Arc<AtomicBool>);
+
+impl Master {
+    /// Tiny messages, each in a frame of its own. The master is silent after the last one.
+    fn burst(&self, count: usize) -> BoxStream<HealthCheckResponse> {
+        let is_silent = self.0.clone();
+        Box::pin(tokio_stream::iter(1..=count).then(move |number| {
+            is_silent.store(number == count, Ordering::Relaxed);
+            async {
+                tokio::task::yield_now().await;
+                Ok(HealthCheckResponse { status: 1 })
+            }
+        }))
+    }
+
+    /// Returns its address, and whether it is silent.
+    async fn start() -> (String, Arc<AtomicBool>) {
+        let is_silent = Arc::new(AtomicBool::new(false));
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let health = HealthServer::new(Self(is_silent.clone()));
+        let server = tonic::transport::Server::builder();
+        tokio::spawn(server.serve_with_incoming(health, TcpListenerStream::new(listener)));
+        (address, is_silent)
+    }
+}
 
 #[tonic::async_trait]
 impl Health for Master {
@@ -33,9 +60,11 @@ impl Health for Master {
 
     async fn watch(
         &self,
-        _: Request<HealthCheckRequest>,
+        request: Request<HealthCheckRequest>,
     ) -> Result<Response<Self::WatchStream>, Status> {
-        use tokio_stream::StreamExt;
+        if let Ok(count) = request.get_ref().service.parse() {
+            return Ok(Response::new(self.burst(count)));
+        }
         let is_silent = self.0.load(Ordering::Relaxed);
         let sign = (!is_silent).then_some(Ok(HealthCheckResponse { status: 1 }));
         Ok(Response::new(Box::pin(tokio_stream::iter(sign).chain(tokio_stream::pending()))))
@@ -52,15 +81,8 @@ fn unreachable_client(deadline: Duration) -> Client {
 
 /// A client of two masters, of which the one in use is silent.
 async fn client_at_a_silent_master() -> Client {
-    let mut addresses = Vec::new();
-    let switches = [Arc::new(AtomicBool::new(false)), Arc::new(AtomicBool::new(false))];
-    for is_silent in &switches {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        addresses.push(listener.local_addr().unwrap().to_string());
-        let health = HealthServer::new(Master(is_silent.clone()));
-        let server = tonic::transport::Server::builder();
-        tokio::spawn(server.serve_with_incoming(health, TcpListenerStream::new(listener)));
-    }
+    let (addresses, switches): (Vec<_>, Vec<_>) =
+        [Master::start().await, Master::start().await].into_iter().unzip();
     let client = client_of(&addresses, ENDLESS);
     switches[client.masters.failover.current().number].store(true, Ordering::Relaxed);
     client
@@ -183,6 +205,23 @@ async fn a_stream_ends_when_its_silent_master_is_left() {
     let ended = tokio::time::timeout(ENDLESS, failover.unless_silent(&silent, message)).await;
     assert!(crate::error::is_transient(&ended.unwrap().unwrap_err()));
     assert!(!failover.is_current(&silent));
+}
+
+#[tokio::test]
+async fn a_burst_of_unread_messages_closes_no_connection() {
+    const COUNT: usize = 30_000;
+    let (address, has_sent_all) = Master::start().await;
+    let channel = client_of(&[address], ENDLESS).masters.failover.current().channel();
+    let request = HealthCheckRequest { service: COUNT.to_string() };
+    let mut messages = HealthClient::new(channel).watch(request).await.unwrap().into_inner();
+    let begun = Instant::now();
+    while !has_sent_all.load(Ordering::Relaxed) {
+        assert!(begun.elapsed() < Duration::from_secs(120), "the connection was closed");
+        tokio::task::yield_now().await;
+    }
+    for _ in 0..COUNT {
+        messages.message().await.unwrap().unwrap();
+    }
 }
 
 #[tokio::test]
