@@ -1,11 +1,14 @@
 """A process with one client library, which runs a command for each line: TIMEOUT COMMAND NAME ARGUMENT.
 
 It has one client, one session and one lock at a time. It answers with the result or the kind of error, in the same words in each language.
+The library's log goes to a file.
 """
 
 import os
 import select
 import subprocess
+import uuid
+from pathlib import Path
 
 from common import WAIT_SECONDS
 
@@ -13,7 +16,10 @@ from common import WAIT_SECONDS
 class Driver:
     def __init__(self, language: str, **variables: str) -> None:
         pipe = subprocess.PIPE
-        self.process = subprocess.Popen([f"./{language}-driver"], stdin=pipe, stdout=pipe, bufsize=0, env=os.environ | variables)
+        self.log = Path(f"{language}-{uuid.uuid4()}.log")
+        with self.log.open("wb") as log:
+            program = f"./{language}-driver"
+            self.process = subprocess.Popen([program], stdin=pipe, stdout=pipe, stderr=log, bufsize=0, env=os.environ | variables)
         self.connected = self("connect")
 
     def __call__(self, command: str, name: object = "", argument: object = "", timeout: float = 60) -> str:
@@ -28,8 +34,11 @@ class Driver:
         assert self.process.stdout
         assert select.select([self.process.stdout], [], [], WAIT_SECONDS)[0], "the driver does not answer"
         line: bytes = self.process.stdout.readline()
-        assert line, "the driver has exited"
+        assert line, f"the driver has exited: {self.log.read_text()}"
         return line.decode().strip()
+
+    def repetitions(self) -> int:
+        return self.log.read_text().count("repeating")
 
     def close(self) -> None:
         self.process.kill()

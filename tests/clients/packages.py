@@ -23,6 +23,7 @@ edition = "2024"
 [dependencies]
 api-client = {{ git = "{url}" }}
 tokio = {{ version = "1", features = ["macros", "rt-multi-thread", "time"] }}
+tracing = "0.1"
 
 [profile.dev]
 debug = false

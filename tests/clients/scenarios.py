@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import random
 import shutil
 import signal
 import socket
@@ -11,6 +12,8 @@ import tempfile
 import time
 import unittest
 import uuid
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +28,8 @@ FRONT_DOOR_PORT = 6440
 SHORT_SECONDS = 1.0
 # Longer than the harness waits for an answer: such a call must end for another reason.
 ENDLESS_SECONDS = 3600
+# The sign of life takes up to 2 s to move a client. Pings and a master's readiness take longer than this.
+FAILOVER_SECONDS = 4.5
 
 
 def kubeconfig(changes: dict[str, object]) -> Any:
@@ -42,6 +47,15 @@ def save(document: object, encoding: str = "utf-8", directory: str = ".") -> str
 
 def members(field: str) -> list[str]:
     return [member[field] for member in json.loads(run("kubectl", "get", "--raw", "/trireme/cluster"))["members"]]
+
+
+def port_of(address: str) -> int:
+    return int(address.rpartition(":")[2])
+
+
+def put(key: str) -> str:
+    """Returns the revision."""
+    return str(json.loads(run("etcdctl", "put", key, "value", "--write-out=json"))["header"]["revision"])
 
 
 def sample_kubeconfigs() -> list[tuple[str, str, str]]:
@@ -144,6 +158,12 @@ class Scenarios(unittest.TestCase):
 
     def wait_for_candidates(self, count: int) -> None:
         wait_for(f"{count} candidates", lambda: len(run("etcdctl", "get", "--prefix", "--keys-only", f"{self.name}/").split()) == count)
+
+    @contextmanager
+    def within_a_failover(self) -> Iterator[None]:
+        begun = time.monotonic()
+        yield
+        self.assertLess(time.monotonic() - begun, FAILOVER_SECONDS)
 
     def test_a_call_without_a_connection_is_not_sent(self) -> None:
         closed = self.enterContext(socket.socket())
@@ -293,6 +313,7 @@ class Scenarios(unittest.TestCase):
         self.wait_for_candidates(2)
         run("etcdctl", "lease", "revoke", f"{lease:x}")
         self.assertEqual([waiter.receive(), waiter("wait"), waiter("lock", self.name)], ["session-ended", "ok", "session-ended"])
+        self.assertRegex(waiter("last-error"), "lease.*not")
 
     def test_a_cut_off_holder_ends_before_the_next_begins(self) -> None:
         holder, proxy = self.behind_proxy(5)
@@ -321,6 +342,100 @@ class Scenarios(unittest.TestCase):
         for _ in range(4):
             client("leader", self.name, timeout=SHORT_SECONDS)
         self.assertGreater(proxy.tunnels, tunnels)
+
+    def test_a_write_is_repeated_at_a_second_master_and_applied_once(self) -> None:
+        client, proxy = self.behind_proxy()
+        proxy.silence()
+        with self.within_a_failover():
+            self.assertRegex(client("put", self.name), r"^\d+$")
+        tunnels = proxy.tunnels
+        self.assertEqual((client("version", self.name), client.repetitions(), proxy.tunnels), ("1", 1, tunnels))
+
+    def test_the_write_of_a_service_is_not_repeated_but_retried(self) -> None:
+        for resource, is_repeated in (("configmaps", True), ("services", False)):
+            client, proxy = self.behind_proxy()
+            proxy.silence()
+            begun = time.monotonic()
+            self.assertEqual(client("create", resource, f"a{self.name[1:]}"), "ok")
+            self.assertEqual(time.monotonic() - begun < FAILOVER_SECONDS, is_repeated, resource)
+
+    def test_a_watch_leaves_a_silent_master_without_a_gap(self) -> None:
+        client, proxy = self.behind_proxy()
+        client("follow", self.name, put(self.name))
+        for is_silent in (False, True, False):
+            if is_silent:
+                proxy.silence()
+            revisions = [put(self.name) for _ in range(3)]
+            with self.within_a_failover():
+                self.assertEqual(client("events", 3), ",".join(revisions))
+
+    def test_a_list_and_a_waiter_leave_a_silent_master(self) -> None:
+        client, proxy = self.behind_proxy()
+        put(f"{self.name}/holder")
+        proxy.silence()
+        with self.within_a_failover():
+            self.assertEqual(client("leader", self.name), "value")
+
+        waiter, proxy = self.behind_proxy()
+        waiter.send("lock", self.name)
+        self.wait_for_candidates(2)
+        proxy.silence()
+        run("etcdctl", "del", f"{self.name}/holder")
+        with self.within_a_failover():
+            self.assertRegex(waiter.receive(), r"^\d+$")
+
+    def test_a_master_that_hears_no_leader_is_left(self) -> None:
+        cluster = json.loads(run("kubectl", "get", "--raw", "/trireme/cluster"))
+        cut, other = [member for member in cluster["members"] if not member["report"]["leads"]]
+        proxy = Proxy(port_of(cut["apiAddress"]))
+        client = self.session(KUBECONFIG=save(kubeconfig({"proxy-url": proxy.url})))
+        proxy.master_port = port_of(other["apiAddress"])
+
+        rule = f"tcp dport {port_of(cut['peerAddress'])} drop"
+        run("nft", f"table inet cut {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}")
+        self.addCleanup(wait_for, "all masters", lambda: run("etcdctl", "endpoint", "health") is not None)
+        self.addCleanup(run, "nft", "delete table inet cut")
+        with self.within_a_failover():
+            self.assertRegex(client("put", self.name), r"^\d+$")
+        self.assertEqual(client("version", self.name), "1")
+
+    def test_slow_answers_end_no_session(self) -> None:
+        client, proxy = self.behind_proxy(5)
+        proxy.delay = lambda: 1.2
+        self.assertEqual([client("wait", timeout=8), client("last-error"), client.repetitions()], ["gave-up", "none", 0])
+
+    def test_no_call_is_repeated_on_a_distant_link(self) -> None:
+        client, proxy = self.behind_proxy()
+        proxy.delay = lambda: 0.2
+        self.assertEqual({client("version", self.name) for _ in range(30)}, {"0"})
+        self.assertEqual(client.repetitions(), 0)
+
+    def test_few_calls_are_repeated_when_all_masters_are_slow(self) -> None:
+        client, proxy = self.behind_proxy()
+        delays = random.Random(1)
+        proxy.delay = lambda: delays.uniform(0, 0.8)
+        self.assertEqual({client("version", self.name) for _ in range(30)}, {"0"})
+        self.assertLessEqual(client.repetitions(), 3)
+
+    def test_closing_an_ended_session_revokes_its_lease(self) -> None:
+        holder, proxy = self.behind_proxy(9)
+        holder("lock", self.name)
+        # The next renewal arrives, so the lease outlasts the session by a third of its TTL.
+        proxy.responses.clear()
+        self.assertEqual(holder("wait"), "ok")
+        self.assertNotEqual(holder("last-error"), "none")
+        proxy.responses.set()
+        holder("close")
+        self.assertEqual(run("etcdctl", "get", "--prefix", f"{self.name}/"), "")
+
+    def test_the_program_is_told_when_it_has_no_master(self) -> None:
+        client, proxy = self.behind_proxy()
+        self.assertEqual([client("outage", timeout=3 * SHORT_SECONDS), client("has-master")], ["gave-up", "true"])
+        proxy.responses.clear()
+        self.assertEqual([client("outage"), client("has-master"), client("master", timeout=SHORT_SECONDS)], ["ok", "false", "gave-up"])
+        proxy.responses.set()
+        self.assertEqual([client("master"), client("has-master")], ["ok", "true"])
+        self.assertRegex(client.log.read_text(), "(?s)no master answers.*a master serves again")
 
     def test_a_paused_master_ends_no_session_of_5_s(self) -> None:
         sessions = [self.session(5, TRIREME_MASTERS=masters) for masters in ["", ",".join(members("apiAddress"))] * 3]

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"os"
 	"strconv"
 	"strings"
@@ -21,6 +22,7 @@ type driver struct {
 	session    *client.Session
 	lock       *client.Lock
 	nextLeader func() (*pb.Entry, error, bool)
+	nextEvent  func() (*pb.Event, error, bool)
 }
 
 func valueOf(leader *pb.Entry, err error) (any, error) {
@@ -44,6 +46,35 @@ func (d *driver) run(ctx context.Context, command, name, argument string) (resul
 		for event, err := range d.client.WatchKey(ctx, name, after) {
 			return event.GetEntry().GetModRevision(), err
 		}
+	case "follow":
+		after, _ := strconv.ParseUint(argument, 10, 64)
+		d.nextEvent, _ = iter.Pull2(d.client.WatchKey(context.Background(), name, after))
+	case "events":
+		count, _ := strconv.Atoi(name)
+		var revisions []string
+		for range count {
+			event, err, _ := d.nextEvent()
+			if err != nil {
+				return nil, err
+			}
+			revisions = append(revisions, fmt.Sprint(event.Entry.ModRevision))
+		}
+		return strings.Join(revisions, ","), nil
+	case "create":
+		body := fmt.Sprintf(`{"metadata": {"name": %q}, "spec": {"ports": [{"port": 80}]}}`, argument)
+		target := &pb.ObjectRef{ApiVersion: "v1", Resource: name, Namespace: "default"}
+		_, err = d.client.CreateObject(ctx, &pb.WriteObjectRequest{Target: target, Json: []byte(body)})
+	case "has-master":
+		return d.client.HasMaster(), nil
+	case "outage":
+		err = d.client.WaitForOutage(ctx)
+	case "master":
+		err = d.client.WaitForMaster(ctx)
+	case "last-error":
+		if err := d.session.Err(); err != nil && err != client.ErrSessionEnded {
+			return err.Error(), nil
+		}
+		return "none", nil
 	case "session":
 		ttl, _ := time.ParseDuration(name + "s")
 		if d.session, err = d.client.NewSession(ctx, ttl); err == nil {
@@ -119,6 +150,7 @@ func describe(result any, err error) any {
 }
 
 func main() {
+	slog.SetLogLoggerLevel(slog.LevelDebug)
 	var d driver
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		words := strings.Split(lines.Text(), " ")

@@ -1,8 +1,10 @@
 //! Runs the commands of tests/clients/driver.py with the Rust library.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use api_client::{Client, Config, Error, Freshness, LeaderWatch, Lock, Session, v1};
+use api_client::{Client, Config, Error, Freshness, LeaderWatch, Lock, Session, Watch, v1};
+use tracing::span;
 
 #[derive(Default)]
 struct Driver {
@@ -11,6 +13,33 @@ struct Driver {
     lock: Option<Lock>,
     guard: v1::Compare,
     leaders: Option<LeaderWatch>,
+    watch: Option<Watch>,
+    events: VecDeque<v1::Event>,
+}
+
+/// Writes the library's log to standard error.
+struct Log;
+
+impl tracing::Subscriber for Log {
+    fn enabled(&self, metadata: &tracing::Metadata<'_>) -> bool {
+        metadata.target().starts_with("api_client")
+    }
+
+    fn event(&self, event: &tracing::Event<'_>) {
+        event.record(&mut |_: &tracing::field::Field, value: &dyn std::fmt::Debug| {
+            eprint!("{value:?} ");
+        });
+        eprintln!();
+    }
+
+    fn new_span(&self, _: &span::Attributes<'_>) -> span::Id {
+        span::Id::from_u64(1)
+    }
+
+    fn record(&self, _: &span::Id, _: &span::Record<'_>) {}
+    fn record_follows_from(&self, _: &span::Id, _: &span::Id) {}
+    fn enter(&self, _: &span::Id) {}
+    fn exit(&self, _: &span::Id) {}
 }
 
 fn value_of(leader: Option<v1::Entry>) -> String {
@@ -62,6 +91,36 @@ impl Driver {
                 };
                 return within(timeout, first).await?;
             }
+            "follow" => {
+                let keys = v1::KeyRange { start: name.into(), end: None };
+                self.watch = Some(client().watch_keys(keys, argument.parse().ok(), false));
+            }
+            "events" => {
+                let count = name.parse().unwrap();
+                while self.events.len() < count {
+                    self.events.extend(self.watch.as_mut().unwrap().next().await?);
+                }
+                let revision = |event: v1::Event| event.entry.unwrap().mod_revision.to_string();
+                return Ok(self.events.drain(..count).map(revision).collect::<Vec<_>>().join(","));
+            }
+            "create" => {
+                let target = Some(v1::ObjectRef {
+                    api_version: "v1".into(),
+                    resource: name,
+                    namespace: "default".into(),
+                    ..Default::default()
+                });
+                let spec = r#"{"ports": [{"port": 80}]}"#;
+                let json = format!(r#"{{"metadata": {{"name": {argument:?}}}, "spec": {spec}}}"#);
+                let request = v1::WriteObjectRequest { target, json: json.into(), options: None };
+                client().create_object(request).await?;
+            }
+            "has-master" => return Ok(client().has_master().to_string()),
+            "outage" => within(timeout, client().wait_for_outage()).await?,
+            "master" => within(timeout, client().wait_for_master()).await?,
+            "last-error" => {
+                return Ok(session().last_error().map_or("none".into(), |error| error.to_string()));
+            }
             "session" => {
                 return Ok(self
                     .session
@@ -111,6 +170,7 @@ impl Driver {
 
 #[tokio::main]
 async fn main() {
+    tracing::subscriber::set_global_default(Log).unwrap();
     let mut driver = Driver::default();
     for line in std::io::stdin().lines().map(Result::unwrap) {
         let words: Vec<&str> = line.split(' ').collect();

@@ -1,8 +1,10 @@
 """Runs the commands of tests/clients/driver.py with the Python library, also on the lowest Python that it supports."""
 # mypy: disable-error-code="import-not-found"
 
+import logging
 import sys
 import threading
+from itertools import islice
 
 import trireme
 
@@ -29,6 +31,21 @@ class Driver:
             events = self.client.watch_key(name, int(argument))
             threading.Timer(timeout, events.close).start()
             return next((event.entry.mod_revision for event in events), "gave-up")
+        elif command == "follow":
+            self.events = self.client.watch_key(name, int(argument))
+        elif command == "events":
+            return ",".join(str(event.entry.mod_revision) for event in islice(self.events, int(name)))
+        elif command == "create":
+            body = {"metadata": {"name": argument}, "spec": {"ports": [{"port": 80}]}}
+            self.client.create_object(trireme.ref("v1", name, "default"), body, timeout=timeout)
+        elif command == "has-master":
+            return self.client.has_master()
+        elif command == "outage":
+            return "ok" if self.client.wait_for_outage(timeout) else "gave-up"
+        elif command == "master":
+            return "ok" if self.client.wait_for_master(timeout) else "gave-up"
+        elif command == "last-error":
+            return repr(str(self.session.last_error() or "none")).strip("'")
         elif command == "session":
             self.session = trireme.Session(self.client, int(name), timeout=timeout)
             return self.session.lease
@@ -63,6 +80,7 @@ class Driver:
         return "ok"
 
 
+logging.basicConfig(level=logging.DEBUG)
 driver = Driver()
 for line in sys.stdin:
     seconds, *words = line.rstrip("\n").split(" ")

@@ -10,11 +10,13 @@ import socket
 import ssl
 import subprocess
 import tempfile
+import threading
 import time
 import unittest
 import uuid
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -427,6 +429,70 @@ class Library(Case):
             self.assertEqual([CLIENT.txn(compares=[lock.guard()]).succeeded for lock in (old, new)], [False, True])
             self.assertEqual(CLIENT.leader(self.id).value, b"second")
         self.assertRaises(trireme.SessionEnded, first.lock, self.id)
+
+    def behind_relay(self):
+        """A client, and a function that drops the master's answers on its open connections."""
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        host, port = CONFIG.masters[0].split(":")
+        accepted, silent = [], set()
+
+        def relay(source, target):
+            with suppress(OSError), source:
+                while data := source.recv(1 << 16):
+                    if target not in silent:
+                        target.sendall(data)
+                target.shutdown(socket.SHUT_WR)
+
+        def accept():
+            with suppress(OSError):
+                while True:
+                    accepted.append(listener.accept()[0])
+                    sides = [accepted[-1], socket.create_connection((host, int(port)))]
+                    for direction in (sides, sides[::-1]):
+                        threading.Thread(target=relay, args=direction, daemon=True).start()
+
+        threading.Thread(target=accept, daemon=True).start()
+        client = self.enterContext(Client(dataclasses.replace(CONFIG, masters=[f"127.0.0.1:{listener.getsockname()[1]}"])))
+        return client, lambda: silent.update(accepted)
+
+    def test_calls_and_watches_leave_a_silent_master(self):
+        client, silence = self.behind_relay()
+        events = self.enterContext(client.watch(self.key))
+        self.assertEqual(client.put(self.key, ""), next(events).entry.mod_revision)
+        silence()
+        with self.assertLogs("trireme", "DEBUG") as log:
+            second = client.put(self.key, "")
+        self.assertIn("leaving the master", "".join(log.output))
+        third = client.put(self.key, "")
+        entries = [next(events).entry for _ in range(2)]
+        self.assertEqual([(entry.mod_revision, entry.version) for entry in entries], [(second, 2), (third, 3)])
+
+    def test_a_master_repeats_its_sign_of_life(self):
+        signs = CHANNEL.unary_stream("/grpc.health.v1.Health/Watch")(b"\x0a\x11trireme.v1.Leader", SECONDS)
+        serving = (sign for sign in signs if sign == b"\x08\x01")
+        self.assertEqual(len([next(serving) for _ in range(3)]), 3)
+        signs.cancel()
+
+    def test_only_writes_that_the_log_decides_may_be_repeated(self):
+        def repeat(target, body):
+            request = objects.WriteObjectRequest(target=target, json=json.dumps(body).encode())
+            return OBJECTS.Create(request, SECONDS, [("idempotency-key", uuid.uuid4().hex), ("trireme-repetition", "1")])
+
+        services = ref("apiregistration.k8s.io/v1", "apiservices", name="v1.remote.test")
+        spec = {"group": "remote.test", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1, "insecureSkipTLSVerify": True}
+        CLIENT.create_object(services, named(services.name, spec=spec | {"service": {"namespace": self.id, "name": "none"}}))
+        self.addCleanup(CLIENT.delete_object, services)
+        CLIENT.get_object(services)
+        repeat(self.secrets(), named("a"))
+        for target in (ref("v1", "services", self.id), ref("v1", "pods", self.id, "a", "eviction"), ref("remote.test/v1", "things")):
+            self.assertEqual(self.fails("UNIMPLEMENTED", repeat, target, named("a"))["trireme-applied"], "no")
+
+    def test_a_session_names_why_it_ended(self):
+        session = self.enterContext(trireme.Session(CLIENT, 600))
+        self.assertIsNone(session.last_error())
+        CLIENT.revoke_lease(session.lease)
+        self.assertRaisesRegex(trireme.SessionEnded, "has ended: .*lease", session.lock, self.id)
+        self.assertEqual(session.last_error().code().name, "NOT_FOUND")
 
     def test_a_tried_lock_is_lost_with_its_key(self) -> None:
         session = self.enterContext(trireme.Session(CLIENT, 600))
