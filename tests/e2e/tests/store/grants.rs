@@ -410,7 +410,7 @@ async fn a_grantee_that_fills_the_store_in_a_burst_is_refused_alone() -> Result<
     let queue = grantee(&cluster, "queue", "/queue/*").await?;
     let shop = grantee(&cluster, "shop", "/shop/*").await?;
 
-    // Twice the budget, all at once. The library would retry each refusal until its deadline.
+    // Twice the budget, all at once.
     let store = bare_store(&cluster).await?;
     let token = std::fs::read_to_string(cluster.dir().join("queue/token"))?;
     let puts = (0..160).map(|number| {
