@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use raft_proto::backup as pb;
 use raft_state::Revision;
-use raft_state::object_history::{Change, HistoryDelta, Operation, Replaced};
+use raft_state::object_history::{Change, HistoryDelta, Replaced};
 
 use crate::frame::{self, FrameKind};
 use crate::{Error, history};
@@ -77,7 +77,7 @@ impl SpooledHistory {
         let mut last_timed = None;
         while let Some(changes) = self.read_frame(&mut offset).map_err(io::Error::other)? {
             for changes in changes.chunks(BATCH_CHANGES) {
-                write(batch(changes, &mut last_timed))?;
+                write(HistoryDelta::restored(changes.to_vec(), &mut last_timed))?;
             }
         }
         write(history::coverage(self.coverage.clone(), self.revision, self.added))
@@ -97,19 +97,4 @@ impl SpooledHistory {
         history::bump_revisions(&mut changes, self.added);
         Ok(Some(changes))
     }
-}
-
-/// The clock may have stepped back between two batches, so `last_timed` carries the last change
-/// with a time to the next one.
-fn batch(changes: &[(Change, Replaced)], last_timed: &mut Option<Change>) -> HistoryDelta {
-    let timed = changes
-        .iter()
-        .map(|(change, _)| change.clone())
-        .filter(|change| change.operation != Operation::Purged);
-    let timed = last_timed.take().into_iter().chain(timed);
-    let mut timed: Vec<_> = timed.map(|change| (change, Replaced::Nothing)).collect();
-
-    let clock_steps = HistoryDelta::restored(&timed).clock_steps;
-    *last_timed = timed.pop().map(|(change, _)| change);
-    HistoryDelta { clock_steps, ..HistoryDelta::restored(changes) }
 }

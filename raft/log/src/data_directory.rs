@@ -1,5 +1,8 @@
 //! The data directory: its lock, which admits one process at a time, and durable changes to it.
 
+pub(crate) mod held_files;
+pub(crate) mod standing;
+
 use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;

@@ -5,10 +5,12 @@ use std::fs;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use rocksdb::DB;
 
 use crate::history_table::Expiry;
+use crate::loss::Loss;
 use crate::memory_limit;
 
 /// An open database. An installed snapshot can make it obsolete while a checkpoint, a compaction or
@@ -20,11 +22,26 @@ pub(crate) struct Database {
     directory: PathBuf,
     obsolete: AtomicBool,
     pub(crate) expiry: Expiry,
+    loss: Mutex<Loss>,
 }
 
 impl Database {
-    pub(crate) fn new(db: DB, directory: PathBuf, expiry: Expiry) -> Self {
-        Self { db: Some(db), directory, obsolete: AtomicBool::new(false), expiry }
+    pub(crate) fn new(db: DB, directory: PathBuf, expiry: Expiry, loss: Loss) -> Self {
+        Self {
+            db: Some(db),
+            directory,
+            obsolete: AtomicBool::new(false),
+            expiry,
+            loss: Mutex::new(loss),
+        }
+    }
+
+    pub(crate) fn loss(&self) -> Loss {
+        *self.loss.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn set_loss(&self, loss: Loss) {
+        *self.loss.lock().unwrap_or_else(PoisonError::into_inner) = loss;
     }
 
     /// Marks the database as obsolete: the last drop removes its directory.
@@ -108,6 +125,7 @@ mod tests {
             DB::open(&options, &directory).unwrap(),
             directory.clone(),
             Expiry::default(),
+            Loss::default(),
         ));
         let user = database.clone();
         database.mark_obsolete();

@@ -1,7 +1,11 @@
 //! Errors of the disk, and of the data on it.
 
-use std::io;
-use std::path::PathBuf;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Advice, fadvise};
+use rustix::io::Errno;
 
 /// An error of the disk or of the data on it.
 #[derive(Debug, thiserror::Error)]
@@ -9,7 +13,7 @@ use std::path::PathBuf;
 pub enum Error {
     /// RocksDB failed.
     #[error("the database: {0}")]
-    Database(#[from] rocksdb::Error),
+    Database(#[source] rocksdb::Error),
     /// A file operation failed.
     #[error("{path}: {source}")]
     File { path: PathBuf, source: io::Error },
@@ -70,7 +74,7 @@ impl Error {
         match self {
             Self::Damaged { .. } | Self::TailLost { .. } => true,
             // A missing file, or a manifest that lacks column families, is damage too. RocksDB's C
-            // interface gives errors as text only: this is the one place that reads it.
+            // interface gives errors as text only: this file is the one place that reads it.
             Self::Database(error) => {
                 let missing = ["No such file or directory", "Column family not found"];
                 error.kind() == rocksdb::ErrorKind::Corruption
@@ -110,14 +114,88 @@ impl Error {
         }
     }
 
-    pub(crate) fn file(path: &std::path::Path) -> impl FnOnce(io::Error) -> Self {
+    /// The error of an operation on this file.
+    pub fn file(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
-        move |source| Self::File { path, source }
+        move |source| {
+            if is_io_failure(&source) && has_bad_sector(&path) {
+                return Self::Damaged {
+                    what: "a sector",
+                    detail: format!("{}: {source}", path.display()),
+                };
+            }
+            Self::File { path, source }
+        }
     }
+}
+
+impl From<rocksdb::Error> for Error {
+    fn from(error: rocksdb::Error) -> Self {
+        // RocksDB's text is "IO error: OPERATION: PATH: Input/output error". musl words the end
+        // otherwise.
+        let failure = ["Input/output error", "I/O error"];
+        let text = error.as_ref();
+        let before = failure.iter().find_map(|end| text.split_once(&format!(": {end}")));
+        match before.and_then(|(before, _)| before.rsplit_once(": ")) {
+            Some((_, path)) if has_bad_sector(Path::new(path)) => {
+                Self::Damaged { what: "a sector", detail: error.into_string() }
+            }
+            _ => Self::Database(error),
+        }
+    }
+}
+
+fn is_io_failure(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::IO)
+}
+
+/// Whether reading a file fails again, while its directory takes a synced write. A disk that is gone
+/// or cut off fails both, and may come back with all its data.
+fn has_bad_sector(path: &Path) -> bool {
+    let read = File::open(path).and_then(|mut file| {
+        let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        io::copy(&mut file, &mut io::sink())
+    });
+    if !read.is_err_and(|error| is_io_failure(&error)) {
+        return false;
+    }
+    let probe = path.with_extension("probe");
+    let written = File::create(&probe).and_then(|mut file| {
+        file.write_all(b"probe")?;
+        file.sync_all()
+    });
+    let _ = fs::remove_file(probe);
+    written.is_ok()
 }
 
 impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
         Self::other(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Address 0 of a process is not mapped, so a read of it fails as that of a bad sector does.
+    const UNREADABLE: &str = "/proc/self/mem";
+
+    #[test]
+    fn a_read_error_is_damage_if_it_repeats_beside_a_synced_write() {
+        let directory = tempfile::tempdir().unwrap();
+        let bad = directory.path().join("bad.sst");
+        std::os::unix::fs::symlink(UNREADABLE, &bad).unwrap();
+        let healed = directory.path().join("healed.sst");
+        fs::write(&healed, "sound").unwrap();
+
+        for (what, path, is_damage) in [
+            ("a bad sector", bad.as_path(), true),
+            ("an error that has passed", &healed, false),
+            ("a disk that takes no write either", Path::new(UNREADABLE), false),
+        ] {
+            assert_eq!(Error::file(path)(Errno::IO.into()).is_damage(), is_damage, "{what}");
+        }
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 2, "no probe is left");
     }
 }

@@ -97,7 +97,7 @@ impl Expiry {
     }
 }
 
-fn damaged(Unreadable(detail): Unreadable) -> Error {
+pub(crate) fn damaged(Unreadable(detail): Unreadable) -> Error {
     Error::Damaged { what: "the history", detail }
 }
 

@@ -1,16 +1,18 @@
 //! The applied state on disk: opening, writes, compaction, checkpoints, and the installation of
 //! received ones.
 
+mod past;
+mod readable;
+mod reclaim;
+pub(crate) mod salvage;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
 
-use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
-use raft_state::object_history::{HistoryTable, Rows};
 use raft_state::state_delta::bulk_deletion::BulkDeletion;
-use raft_state::store::BoxFuture;
 use raft_state::{
-    Keyring, Revision, RevisionKey, Snapshot, State, StateDelta, VersionRecord, WatchCache,
+    Keyring, Revision, RevisionKey, Scalars, Snapshot, State, StateDelta, VersionRecord, WatchCache,
 };
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
@@ -21,7 +23,7 @@ use rocksdb::{
 use crate::codec::number;
 use crate::database::{self, Database};
 use crate::history_table::{self, Expiry, StoredRows};
-use crate::page_reader::read_page;
+use crate::loss::Loss;
 use crate::retry_window::StoredWindow;
 use crate::state_directory::{self, directory_of};
 use crate::state_format::{
@@ -50,11 +52,19 @@ const VERSION_BLOCK_BYTES: usize = 32 << 10;
 /// copy the buffer into fresh pages.
 const FILE_BUFFER_BYTES: u64 = 64 << 10;
 
+/// The size of the first level of versions, and about that of the input of any later merge. RocksDB's
+/// defaults would need more room than a full disk has.
+const LEVEL_BYTES: u64 = 32 << 20;
+
+/// So a merge of versions writes at most this much: the first level, and the flushes above it.
+const MERGE_BYTES_MAX: u64 = LEVEL_BYTES + 12 * WRITE_BUFFER_BYTES as u64;
+
 /// With any limit of open files, RocksDB opens a table when it is read, and not all at once. This
 /// is the lowest that it takes.
 const LAZY_OPEN_FILES: i32 = 20;
 
-/// The applied state on disk. All methods may block on the disk, except the methods of [`History`].
+/// The applied state on disk. All methods may block on the disk, except the methods of
+/// [`History`](raft_state::History).
 ///
 /// The database is in one of the directories `state-<n>`. The file `current` names it, so that an
 /// installed snapshot replaces it atomically.
@@ -102,6 +112,17 @@ fn options_of_versions() -> Options {
     let mut tables = database::small_cache();
     tables.set_block_size(VERSION_BLOCK_BYTES);
     options.set_block_based_table_factory(&tables);
+    options.set_max_bytes_for_level_base(LEVEL_BYTES);
+    options.set_max_compaction_bytes(LEVEL_BYTES);
+    options.set_target_file_size_base(LEVEL_BYTES / 4);
+    options
+}
+
+/// Options with which a table is opened only when it is read.
+fn lazy_options() -> Options {
+    let mut options = options();
+    options.set_max_open_files(LAZY_OPEN_FILES);
+    options.set_skip_stats_update_on_db_open(true);
     options
 }
 
@@ -123,20 +144,11 @@ fn open_database(path: &Path) -> Result<Database, Error> {
     wal::check_record_types(path)?;
     let db = DB::open_cf_descriptors(&options(), path, families)?;
 
-    let meta = family(&db, META);
-    match db.get_cf(meta, FORMAT)? {
-        None => {
-            let mut batch = WriteBatch::default();
-            batch.put_cf(meta, FORMAT, [LAYOUT]);
-            db.write_opt(batch, &unlogged())?;
-        }
-        Some(found) if found == [LAYOUT] => {}
-        Some(found) => {
-            let found = found.first().copied().unwrap_or(0);
-            return Err(Error::UnknownVersion { what: "the state", found, supported: LAYOUT });
-        }
+    let loss = Loss::read(&db, "the state")?;
+    if loss.is_none() {
+        db.put_cf_opt(family(&db, META), FORMAT, [LAYOUT], &unlogged())?;
     }
-    Ok(Database::new(db, path.to_owned(), expiry))
+    Ok(Database::new(db, path.to_owned(), expiry, loss.unwrap_or_default()))
 }
 
 impl StateStore {
@@ -156,7 +168,11 @@ impl StateStore {
 
         remove_unapplied_tombstones(&db)?;
         let Loaded { state, applied, window } = load(&db, keyring, &Snapshot::default())?;
-        let store = Self {
+        Ok((Self::new(root, db, window), state, applied))
+    }
+
+    fn new(root: &Path, db: Database, window: StoredWindow) -> Self {
+        Self {
             root: root.to_owned(),
             db: RwLock::new(Arc::new(db)),
             window: Mutex::new(window),
@@ -164,13 +180,49 @@ impl StateStore {
             on_unreadable: OnceLock::new(),
             long_write: Mutex::default(),
             live: Mutex::default(),
-        };
-        Ok((store, state, applied))
+        }
     }
 
-    /// Sets the callback for damage: history cannot be read, or the database accepts no more
-    /// writes. It must end the process, because readers of damaged history wait forever rather than
-    /// get a page with a gap. Only the first call has an effect.
+    /// Creates an empty database in `path` itself. Flushed and dropped, it is a checkpoint.
+    fn create(path: &Path) -> Result<Self, Error> {
+        Ok(Self::new(path, open_database(path)?, StoredWindow::default()))
+    }
+
+    /// Writes the checkpoint of an empty state into a new directory.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn write_empty(path: &Path) -> Result<(), Error> {
+        Self::create(path)?.flush()
+    }
+
+    /// Makes a checkpoint the state under `root`, which is not open. The old databases move into
+    /// the directory `aside`. A crash leaves the old or the new state.
+    ///
+    /// # Errors
+    /// When the checkpoint is damaged, or the disk fails.
+    pub fn replace_closed(
+        root: &Path,
+        checkpoint: &Path,
+        keyring: Arc<dyn Keyring>,
+        aside: &Path,
+    ) -> Result<(), Error> {
+        Self::verify(checkpoint, keyring)?;
+        state_directory::replace(root, checkpoint, aside)
+    }
+
+    /// What this state lacks since a salvage.
+    pub fn loss(&self) -> Loss {
+        self.db().loss()
+    }
+
+    fn live_snapshot(&self) -> Snapshot {
+        let live = self.live.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+        live.map(|cache| cache.snapshot()).unwrap_or_default()
+    }
+
+    /// Sets the callback for damage that a read, a write or a flush has met. The operation fails
+    /// too. Only the first call has an effect.
     pub fn on_unreadable(&self, callback: OnUnreadable) {
         let _ = self.on_unreadable.set(callback);
     }
@@ -250,10 +302,21 @@ impl StateStore {
 
         let mark = AppliedMark { applied: applied.clone(), scalars: delta.scalars };
         batch.put_cf(meta, APPLIED, codec::add_checksum(0, &codec::encode(&mark)));
+        let may_raise_floor = delta.compacted.is_some() || delta.history.coverage.is_some();
+        let loss = may_raise_floor.then(|| db.loss()).filter(|loss| !loss.is_none());
+        let loss = loss.map(|loss| loss.after(delta));
+        if let Some(loss) = loss {
+            batch.put_cf(meta, FORMAT, loss.encode());
+        }
+
         // A reader must see all of a purge or none of it.
         let is_purge = !delta.history.purged.is_empty();
         let _no_readers = if is_purge { Some(db.expiry.hold_readers()) } else { None };
-        self.report_damage(db.write_opt(batch, &unlogged()).map_err(Error::from))
+        self.report_damage(db.write_opt(batch, &unlogged()).map_err(Error::from))?;
+        if let Some(loss) = loss {
+            db.set_loss(loss);
+        }
+        Ok(())
     }
 
     fn assert_advances(&self, index: u64, revision: Revision) {
@@ -268,8 +331,7 @@ impl StateStore {
         );
     }
 
-    /// Calls the callback when an operation failed because of damage. A restart alone would go on
-    /// until the next compaction meets the damage again.
+    /// Calls the callback when an operation failed because of damage.
     fn report_damage<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         if let (Err(error), Some(callback)) = (&result, self.on_unreadable.get())
             && error.is_damage()
@@ -301,6 +363,8 @@ impl StateStore {
         let db = self.db();
         let versions = family(&db, VERSIONS);
         let meta = family(&db, META);
+        // A repair may have installed an earlier state since this was asked for.
+        let to = to.min(read_applied_mark(&db)?.scalars.compacted);
         let from = db.get_cf(meta, CLEARED)?.and_then(|bytes| number(&bytes)).unwrap_or(0);
 
         let mut batch = WriteBatch::default();
@@ -361,10 +425,7 @@ impl StateStore {
     /// # Errors
     /// When it is damaged or has another format.
     pub fn inspect(path: &Path) -> Result<LastApplied, Error> {
-        let mut lazy = options();
-        lazy.set_max_open_files(LAZY_OPEN_FILES);
-        lazy.set_skip_stats_update_on_db_open(true);
-        let db = open_read_only(path, &lazy)?;
+        let (db, _) = open_read_only(path, &lazy_options())?;
 
         for table in db.live_files()? {
             let file = path.join(table.name.trim_start_matches('/'));
@@ -475,23 +536,17 @@ impl std::fmt::Debug for VerifiedCheckpoint {
 
 /// Opens a checkpoint read-only.
 pub(crate) fn open_checkpoint(path: &Path) -> Result<DB, Error> {
-    open_read_only(path, &options())
+    Ok(open_read_only(path, &options())?.0)
 }
 
-fn open_read_only(path: &Path, options: &Options) -> Result<DB, Error> {
+fn open_read_only(path: &Path, options: &Options) -> Result<(DB, Loss), Error> {
     wal::check_record_types(path)?;
     let db = DB::open_cf_for_read_only(options, path, FAMILIES, false)?;
-    match db.get_cf(family(&db, META), FORMAT)? {
-        Some(found) if found == [LAYOUT] => Ok(db),
-        None => Err(Error::Damaged {
-            what: "the snapshot",
-            detail: "it has no format version".to_owned(),
-        }),
-        Some(found) => {
-            let found = found.first().copied().unwrap_or(0);
-            Err(Error::UnknownVersion { what: "the snapshot", found, supported: LAYOUT })
-        }
-    }
+    let loss = Loss::read(&db, "the snapshot")?.ok_or_else(|| Error::Damaged {
+        what: "the snapshot",
+        detail: "it has no format version".to_owned(),
+    })?;
+    Ok((db, loss))
 }
 
 fn put_version(
@@ -539,6 +594,18 @@ fn load(db: &DB, keyring: Arc<dyn Keyring>, live: &Snapshot) -> Result<Loaded, E
     let mut state = State::new(keyring);
     let mark = read_applied_mark(db)?;
 
+    // First the metadata, which limits the version index.
+    load_beside_versions(db, &mut state)?;
+    version_reader::load_all(db, &mut state, live)?;
+    let window = StoredWindow::load(db, family(db, WINDOW), &mut state)?;
+
+    check_hash(&mut state, mark.scalars)?;
+    StoredRows::of(db).read(|rows| state.load_history(rows))?;
+    Ok(Loaded { state, applied: mark.applied, window })
+}
+
+/// Loads the leases and the cluster metadata.
+fn load_beside_versions(db: &DB, state: &mut State) -> Result<(), Error> {
     for item in db.iterator_cf(family(db, LEASES), IteratorMode::Start) {
         let (key, stored) = item?;
         let (id, lease) = read_lease(&key, &stored)?;
@@ -548,111 +615,24 @@ fn load(db: &DB, keyring: Arc<dyn Keyring>, live: &Snapshot) -> Result<Loaded, E
         let (key, stored) = item?;
         state.load_cluster_metadata(&read_cluster_metadata(&key, &stored)?);
     }
-
-    // After the metadata, which limits the version index.
-    version_reader::load_all(db, &mut state, live)?;
-    let window = StoredWindow::load(db, family(db, WINDOW), &mut state)?;
-
-    if !state.finish_load(mark.scalars) {
-        let detail = "the hash over the live entries is not the one that was stored".to_owned();
-        return Err(Error::Damaged { what: "the state", detail });
-    }
-    StoredRows::of(db).read(|rows| state.load_history(rows))?;
-    Ok(Loaded { state, applied: mark.applied, window })
+    Ok(())
 }
 
-impl HistoryTable for StateStore {
-    fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
-        let db = self.db();
-        let mut rows = db.expiry.rows(&db);
-        read(&mut rows);
-        // The reader has already received the error.
-        let _ = self.report_damage(rows.failure.map_or(Ok(()), Err));
+/// Ends a load, if the live entries and leases have the stored hash.
+fn check_hash(state: &mut State, stored: Scalars) -> Result<(), Error> {
+    if state.finish_load(stored) {
+        return Ok(());
     }
-}
-
-impl History for StateStore {
-    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
-        Box::pin(self.read_history(move |db| read_page(db, first, max)))
-    }
-
-    fn versions_at(
-        &self,
-        later: Vec<RevisionKey>,
-        revision: Revision,
-    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
-        Box::pin(self.read_history(move |db| {
-            let get = |at| {
-                let stored = db.get_pinned_cf(family(db, VERSIONS), version_key(at))?;
-                stored.map(|stored| read_record(at, &stored)).transpose()
-            };
-            let mut failure = None;
-            let found = walk_back(&later, revision, |at| match get(at) {
-                Ok(record) => record,
-                Err(error) => {
-                    failure = Some(error);
-                    None
-                }
-            });
-            failure.map_or(Ok(found), Err)
-        }))
-    }
-}
-
-impl StateStore {
-    /// Reads on a blocking thread. After a failure it never returns, because an empty result would
-    /// mean that there is no history.
-    async fn read_history<T: Send + 'static>(
-        &self,
-        read: impl FnOnce(&DB) -> Result<T, Error> + Send + 'static,
-    ) -> T {
-        let db = self.db();
-        match tokio::task::spawn_blocking(move || read(&db)).await {
-            Ok(Ok(found)) => return found,
-            Ok(Err(error)) => {
-                tracing::error!(%error, "history cannot be read");
-                if let Some(callback) = self.on_unreadable.get() {
-                    callback(&error);
-                }
-            }
-            Err(error) => tracing::error!(%error, "history was not read"),
-        }
-        std::future::pending().await
-    }
+    let detail = "the hash over the live entries is not the one that was stored".to_owned();
+    Err(Error::Damaged { what: "the state", detail })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
-    use std::time::Duration;
-
     use tests_solo::TestKeyring;
 
     use super::*;
-
-    #[tokio::test]
-    async fn damaged_history_is_reported_and_not_skipped() {
-        let directory = tempfile::tempdir().unwrap();
-        let (store, ..) = StateStore::open(directory.path(), Arc::new(TestKeyring)).unwrap();
-        let db = store.db();
-        let at = RevisionKey { revision: 7, sub: 0 };
-        db.put_cf_opt(
-            family(&db, VERSIONS),
-            version_key(at),
-            codec::add_checksum(8, b"of another revision"),
-            &unlogged(),
-        )
-        .unwrap();
-        let is_reported = Arc::new(AtomicBool::new(false));
-        let flag = is_reported.clone();
-        store
-            .on_unreadable(Box::new(move |error| flag.store(error.is_damage(), Ordering::Release)));
-        let mut reading = store.page(RevisionKey::after(1), 10);
-        while !is_reported.load(Ordering::Acquire) {
-            let page = tokio::time::timeout(Duration::from_millis(1), &mut reading).await;
-            assert!(page.is_err(), "a page was served: {page:?}");
-        }
-    }
+    use crate::page_reader::read_page;
 
     #[test]
     fn operations_on_a_replaced_state_finish() {

@@ -24,9 +24,7 @@ pub(crate) fn current(root: &Path) -> Result<u64, Error> {
     };
 
     // An empty state must not be created beside an existing one.
-    let mut entries = fs::read_dir(root).map_err(Error::file(root))?.filter_map(Result::ok);
-    let has_state = entries.any(|entry| entry.file_name().to_string_lossy().starts_with("state-"));
-    if has_state && !directory_of(root, number).exists() {
+    if !directories(root)?.is_empty() && !directory_of(root, number).exists() {
         return Err(damaged("the directory that `current` names does not exist"));
     }
     Ok(number)
@@ -39,14 +37,43 @@ pub(crate) fn set_current(root: &Path, number: u64) -> Result<(), Error> {
 
 /// Removes the directories that installations have left behind.
 pub(crate) fn remove_others(root: &Path, keep: u64) -> Result<(), Error> {
-    for entry in fs::read_dir(root).map_err(Error::file(root))? {
-        let path = entry.map_err(Error::file(root))?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if name.strip_prefix("state-").is_some_and(|number| number.parse() != Ok(keep)) {
-            fs::remove_dir_all(&path).map_err(Error::file(&path))?;
-        }
+    for (_, path) in directories(root)?.iter().filter(|(number, _)| *number != Some(keep)) {
+        fs::remove_dir_all(path).map_err(Error::file(path))?;
     }
     Ok(())
+}
+
+/// Moves a checkpoint in and makes it the current state, whatever `current` says. The other
+/// directories then replace the contents of `aside`.
+pub(crate) fn replace(root: &Path, checkpoint: &Path, aside: &Path) -> Result<(), Error> {
+    data_directory::make_directory(root)?;
+    let old = directories(root)?;
+    let next = old.iter().filter_map(|(number, _)| *number).max().map_or(0, |last| last + 1);
+    fs::rename(checkpoint, directory_of(root, next)).map_err(Error::file(checkpoint))?;
+    data_directory::sync(root)?;
+    set_current(root, next)?;
+
+    if aside.exists() {
+        fs::remove_dir_all(aside).map_err(Error::file(aside))?;
+    }
+    fs::create_dir_all(aside).map_err(Error::file(aside))?;
+    for (_, path) in old {
+        let kept = aside.join(path.file_name().unwrap_or_default());
+        fs::rename(&path, kept).map_err(Error::file(&path))?;
+    }
+    Ok(())
+}
+
+/// The directories `state-…`, each with its number.
+fn directories(root: &Path) -> Result<Vec<(Option<u64>, PathBuf)>, Error> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(root).map_err(Error::file(root))? {
+        let entry = entry.map_err(Error::file(root))?;
+        if let Some(number) = entry.file_name().to_string_lossy().strip_prefix("state-") {
+            found.push((number.parse().ok(), entry.path()));
+        }
+    }
+    Ok(found)
 }
 
 /// The number with a checksum. After a wrong number, [`remove_others`] would delete the state.

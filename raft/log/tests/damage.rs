@@ -102,7 +102,7 @@ fn fill_state(root: &Path, checkpoint: &Path) -> (BTreeMap<u64, u128>, LastAppli
 }
 
 async fn history(store: &StateStore) -> Vec<(u64, u32, Bytes)> {
-    let page = store.page(RevisionKey::after(0), usize::MAX).await.changes;
+    let page = store.page(RevisionKey::after(0), usize::MAX).await.unwrap().changes;
     page.into_iter().map(|stored| (stored.at.revision, stored.at.sub, stored.record.key)).collect()
 }
 

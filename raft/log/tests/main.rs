@@ -2,5 +2,6 @@
 
 mod damage;
 mod memory;
+mod salvage;
 mod snapshot_install;
 mod state;

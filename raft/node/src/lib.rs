@@ -35,11 +35,11 @@
 //!   not revoked;
 //! - members compare the hashes of their states at equal log indexes; one that differs from a
 //!   majority is fenced;
-//! - data on the disk are read and checked in the background; a member that finds damage steps down
-//!   when the others are a quorum without it, and a received snapshot is checked as a whole before
-//!   it is installed;
-//! - errors of the storage or the Raft core end the process; damaged data are never served: the
-//!   member is fenced, and rebuilt from its peers under a new id.
+//! - data on the disk are read and checked in the background, and a received snapshot is checked as
+//!   a whole before it is installed;
+//! - damaged data are never served. A damaged state is repaired in place; a member with a damaged
+//!   log steps down when the others are a quorum without it, and is rebuilt under a new id;
+//! - other errors of the storage or the Raft core end the process.
 
 mod config;
 mod election;

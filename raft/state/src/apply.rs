@@ -29,6 +29,7 @@ use crate::version_record::{RevisionKey, VersionRecord};
 use crate::{Epoch, Revision};
 
 mod charges;
+pub(crate) mod image;
 mod leases;
 mod load;
 mod members;

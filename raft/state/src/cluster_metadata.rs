@@ -90,6 +90,15 @@ impl ClusterMetadata {
         &self.retired
     }
 
+    /// The changes that make this metadata from none.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = ClusterMetadataChange> {
+        let retired = self.retired.iter().copied().map(ClusterMetadataChange::Retired);
+        let tokens = self.tokens.iter();
+        let tokens =
+            tokens.map(|(id, row)| ClusterMetadataChange::Token(id.clone(), Some(row.clone())));
+        [ClusterMetadataChange::LastId(self.last_id)].into_iter().chain(retired).chain(tokens)
+    }
+
     pub fn apply(&mut self, change: &ClusterMetadataChange) {
         match change {
             ClusterMetadataChange::LastId(id) if *id > self.last_id => {

@@ -74,14 +74,26 @@ impl Layout {
     const OPAQUE: Self = Self(0);
     const OBJECT: u32 = 1;
     const SEALED: u32 = 2;
-    const OFFSET_UNIT: u32 = 4;
+    /// The stored value ends with the [`SEAL_BYTES`] that it was encrypted with.
+    const HAS_SEAL: u32 = 4;
+    const OFFSET_UNIT: u32 = 8;
 
     fn object(splice_at: u32, is_sealed: bool) -> Option<Self> {
         let offset = splice_at.checked_mul(Self::OFFSET_UNIT)?;
         let sealed = if is_sealed { Self::SEALED } else { 0 };
         Some(Self(offset | Self::OBJECT | sealed))
     }
+
+    /// Splits a whole stored value into the value and its seal, which is empty for most.
+    fn split(self, stored: &[u8]) -> (&[u8], &[u8]) {
+        let seal_bytes = if self.0 & Self::HAS_SEAL == 0 { 0 } else { SEAL_BYTES };
+        stored.split_at(stored.len() - seal_bytes)
+    }
 }
+
+/// The id of an encryption key, and a nonce. With them the stored form of an encrypted version can
+/// be made again from memory, after the disk has lost it.
+const SEAL_BYTES: usize = 16;
 
 /// The position of the spliced resource version in a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +126,10 @@ impl Entry {
             }
             Payload::Sealed { key_id, nonce, ciphertext, splice_at } => {
                 let json = keyring.open(&record.key, *key_id, nonce, ciphertext)?;
-                (splice(&json, *splice_at, revision)?, Layout::object(*splice_at, true)?)
+                let (head, tail) = json.split_at_checked(*splice_at as usize)?;
+                let tail = [tail, &key_id.to_le_bytes(), nonce].concat();
+                let layout = Layout::object(*splice_at, true)?;
+                (join(head, &tail, revision), Layout(layout.0 | Layout::HAS_SEAL))
             }
         };
         Some(Self {
@@ -129,6 +144,32 @@ impl Entry {
             digest: record.digest(revision)?,
             forms: OnceBox::new(),
         })
+    }
+
+    /// The stored form of this version, without the link to the one before it. `None` unless that
+    /// has this entry's digest, and so is what was stored.
+    pub fn to_record(&self, keyring: &dyn Keyring) -> Option<VersionRecord> {
+        let proposed = Bytes::from(self.proposed());
+        let payload = match (self.spliced(), &self.value) {
+            (None, _) => Payload::Opaque(proposed),
+            (Some(Spliced { at, .. }), StoredValue::Whole(stored)) if self.is_sealed() => {
+                let (key_id, nonce) = self.layout.split(stored).1.split_first_chunk()?;
+                let key_id = u32::from_le_bytes(*key_id);
+                let nonce = nonce.try_into().ok()?;
+                let ciphertext = keyring.seal_again(&self.key, key_id, &nonce, &proposed)?;
+                Payload::Sealed { key_id, nonce, ciphertext, splice_at: at }
+            }
+            (Some(Spliced { at, .. }), _) => Payload::Object { json: proposed, splice_at: at },
+        };
+        let record = VersionRecord {
+            key: self.key_bytes(),
+            payload: Some(payload),
+            create_revision: self.create_revision,
+            version: self.version,
+            lease: self.lease,
+            previous: None,
+        };
+        (record.digest(self.mod_revision) == Some(self.digest)).then_some(record)
     }
 
     /// This version with other JSON, as [`Payload::Object`] has it. `None` when the offset is
@@ -172,7 +213,7 @@ impl Entry {
     /// bytes. It may be put together for each call.
     pub fn value(&self) -> Cow<'_, [u8]> {
         match &self.value {
-            StoredValue::Whole(value) => Cow::Borrowed(value),
+            StoredValue::Whole(stored) => Cow::Borrowed(self.layout.split(stored).0),
             StoredValue::Shared(shared) => {
                 let mut value = Vec::with_capacity(shared.length as usize);
                 // Only damaged memory makes it fail, and the scrub finds that by the digest.
@@ -195,7 +236,7 @@ impl Entry {
     /// The length of [`Entry::value`].
     pub fn value_len(&self) -> usize {
         match &self.value {
-            StoredValue::Whole(value) => value.len(),
+            StoredValue::Whole(stored) => self.layout.split(stored).0.len(),
             StoredValue::Shared(shared) => shared.length as usize,
         }
     }
@@ -225,8 +266,8 @@ impl Entry {
         struct Owner(Arc<Entry>);
         impl AsRef<[u8]> for Owner {
             fn as_ref(&self) -> &[u8] {
-                let StoredValue::Whole(value) = &self.0.value else { return &[] };
-                value
+                let StoredValue::Whole(stored) = &self.0.value else { return &[] };
+                self.0.layout.split(stored).0
             }
         }
         match self.value() {
@@ -257,6 +298,7 @@ impl Entry {
             value,
             mod_revision: at.revision,
             sub: at.sub,
+            layout: Layout(self.layout.0 & !Layout::HAS_SEAL),
             digest: 0,
             forms: OnceBox::new(),
             ..*self

@@ -11,8 +11,9 @@ use crate::Revision;
 use crate::entry::Entry;
 use crate::event::Event;
 use crate::keyring::Keyring;
+use crate::object_history::Unreadable;
 use crate::payload::Payload;
-use crate::store::BoxFuture;
+use crate::store::{BoxFuture, WatchError};
 use crate::version_record::{RevisionKey, VersionRecord};
 
 /// Bounds the values of one [`walk_back`], which are in memory twice until they are decoded.
@@ -37,17 +38,26 @@ pub struct ChangePage {
     pub rest: Option<RevisionKey>,
 }
 
-/// Access to stored versions by revision. Implementations do not block the caller's thread.
+/// Access to stored versions by revision. Implementations do not block the caller's thread. A read
+/// that meets damage fails: it never leaves a version out.
 pub trait History: Send + Sync + 'static {
     /// Reads about `max` changes from `first` on, fewer of large values.
-    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage>;
+    fn page(&self, first: RevisionKey, max: usize)
+    -> BoxFuture<'_, Result<ChangePage, Unreadable>>;
 
     /// The result of [`walk_back`] over the stored versions.
     fn versions_at(
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
-    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>>;
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>>;
+}
+
+impl From<Unreadable> for WatchError {
+    /// The client goes on at another member, as when this one stops.
+    fn from(error: Unreadable) -> Self {
+        Self::Stopping(error.to_string())
+    }
 }
 
 /// A version with its storage key.

@@ -23,6 +23,18 @@ pub trait Keyring: Send + Sync + 'static {
     /// resource version.
     fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload;
 
+    /// The ciphertext from which [`Keyring::open`] has made this JSON; `None` without that key. It
+    /// uses a nonce again, so the result must be checked against the original before it is stored.
+    fn seal_again(
+        &self,
+        _key: &[u8],
+        _key_id: u32,
+        _nonce: &[u8; 12],
+        _json: &[u8],
+    ) -> Option<Bytes> {
+        None
+    }
+
     /// A message's digest under each key, retired ones included. The first is under the key that
     /// encrypts, which all members have. A keyring without keys has none.
     fn keyed_digests(&self, _message: &[u8]) -> Vec<[u8; 16]> {

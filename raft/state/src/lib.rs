@@ -38,6 +38,7 @@ pub mod txn;
 pub mod version_record;
 pub mod watch_cache;
 
+pub use apply::image::StateImage;
 pub use apply::precondition::{Policies, Precondition, is_policy};
 pub use apply::{ApplyResult, State};
 pub use charge::Charge;

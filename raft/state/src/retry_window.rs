@@ -49,6 +49,20 @@ impl RetryWindow {
         }
     }
 
+    /// Adds all outcomes and marks to the lists of a [delta](crate::StateDelta).
+    pub(crate) fn add_to(
+        &self,
+        remembered: &mut Vec<(u64, u64, Outcome)>,
+        forgotten: &mut Vec<(u64, u64)>,
+    ) {
+        for (id, boot) in &self.boots {
+            let outcomes = boot.outcomes.iter();
+            remembered
+                .extend(outcomes.map(|(sequence, outcome)| (*id, *sequence, outcome.clone())));
+            forgotten.push((*id, boot.low_water));
+        }
+    }
+
     /// The part of the state's hash that the window adds.
     pub fn sum(&self) -> u128 {
         self.sum

@@ -144,7 +144,7 @@ impl WatchCache {
     ) -> Result<(Vec<Event>, Option<RevisionKey>), WatchError> {
         let after = first.revision - 1;
         self.check_not_compacted(after, oldest)?;
-        let ChangePage { changes: mut page, rest } = self.history.page(first, HISTORY_PAGE).await;
+        let ChangePage { changes: mut page, rest } = self.history.page(first, HISTORY_PAGE).await?;
         // The page may lack versions that were compacted while it was read.
         let floor = self.check_not_compacted(after, oldest)?;
         if planted!(DeletionLostInHistory) {

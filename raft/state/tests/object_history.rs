@@ -115,7 +115,7 @@ impl World {
         let (coverage, progress) = (Some(reader.coverage().clone()), Some(reader.progress()));
         let mut rows = HistoryImage::default();
         rows.write(
-            &HistoryDelta { coverage, progress, ..HistoryDelta::restored(&changes) },
+            &HistoryDelta { coverage, progress, ..HistoryDelta::restored(changes, &mut None) },
             |_| unreachable!(),
         );
         rows

@@ -94,6 +94,8 @@ bugs! {
     IndexKeptBeforeCommit, REAL, "a leader keeps its read index while entries are still to be committed";
     SnapshotIndexFromMemory, SIM, "a snapshot claims an index newer than what it holds";
     OutdatedSnapshotOffered, INSTALL, "a snapshot from before the log begins counts as the current one";
+    StateDamageFences, REAL, "damage to the state costs a member its id and its vote";
+    RepairSkipsLog, REAL, "repaired files are used without the log's later entries";
     WindowNotInSnapshot, SIM, "outcomes of retried commands are not loaded with a snapshot";
     RetryAppliedTwice, SIM, "a retried command is applied again";
     NoEpochFence, SIM, "commands of a deposed manager are applied";

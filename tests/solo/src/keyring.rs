@@ -17,6 +17,10 @@ impl Keyring for TestKeyring {
         Some(ciphertext.iter().map(|b| !b).collect())
     }
 
+    fn seal_again(&self, key: &[u8], key_id: u32, nonce: &[u8; 12], json: &[u8]) -> Option<Bytes> {
+        self.open(key, key_id, nonce, json)
+    }
+
     fn seal(&self, _key: &[u8], json: &[u8], splice_at: u32) -> Payload {
         Payload::Sealed {
             key_id: 1,

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use raft_state::history::{ChangePage, History, StoredChange, StoredVersion, walk_back};
-use raft_state::object_history::{HistoryTable, Rows};
+use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::{
     BoxFuture, Cursor, LeaseTime, PastRead, PastState, ProposeError, ReadError, ReadLevel, Store,
     StoreStatus, WatchError,
@@ -50,12 +50,17 @@ impl History for Versions {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
-    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
         let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        Box::pin(std::future::ready(walk_back(&later, revision, |at| versions.get(&at).cloned())))
+        let found = walk_back(&later, revision, |at| versions.get(&at).cloned());
+        Box::pin(std::future::ready(Ok(found)))
     }
 
-    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
+    fn page(
+        &self,
+        first: RevisionKey,
+        max: usize,
+    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
         let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let mut stored = versions.range(first..).peekable();
         let mut changes: Vec<StoredChange> = Vec::new();
@@ -72,7 +77,7 @@ impl History for Versions {
             changes.push(StoredChange { at: *at, record: record.clone(), previous });
         }
         let rest = stored.peek().map(|(at, _)| **at).filter(|at| at.sub > 0);
-        Box::pin(std::future::ready(ChangePage { changes, rest }))
+        Box::pin(std::future::ready(Ok(ChangePage { changes, rest })))
     }
 }
 

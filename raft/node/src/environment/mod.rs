@@ -4,6 +4,7 @@
 //! [`Environment`] and seeded randomness, and everything above is the code that ships.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 
 use raft_log::{LastApplied, RecoveredLog};
@@ -47,6 +48,17 @@ pub trait Environment: Send + Sync {
     /// When they cannot be decoded.
     fn open(&self, keyring: Arc<dyn Keyring>) -> io::Result<OpenedStorage>;
 
+    /// Verifies a checkpoint, and durably makes it the state that the next [`Environment::open`]
+    /// finds. `None` stands for an empty state.
+    ///
+    /// # Errors
+    /// When the checkpoint is damaged.
+    fn replace_state(
+        &self,
+        checkpoint: Option<&Path>,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<(), raft_log::Error>;
+
     /// Opens the peer port, until this process ends.
     fn listen(&self, handler: PeerHandler);
 
@@ -71,13 +83,13 @@ pub struct OpenedStorage {
     pub log: Box<dyn LogWriter>,
     /// What the log contained.
     pub recovered: RecoveredLog,
-    /// The files of the state.
-    pub storage: Arc<dyn StateStorage>,
-    /// The state, loaded from them.
-    pub state: State,
-    /// The log position up to which the state was applied.
-    pub applied: LastApplied,
+    /// A damaged state does not hide a sound log.
+    pub state: Result<LoadedState, raft_log::Error>,
 }
+
+/// The files of a state, the state that was loaded from them, and the log position up to which it
+/// was applied.
+pub type LoadedState = (Arc<dyn StateStorage>, State, LastApplied);
 
 /// An applied entry, and the state after it.
 pub struct AppliedEntry<'a> {
@@ -101,6 +113,6 @@ pub struct Hooks {
     pub environment: Option<Arc<dyn Environment>>,
     /// Called instead of ending the process.
     pub exit: Exit,
-    /// While the member waits for an id: why its data directory is not usable.
+    /// While the member waits for an id or a state: why its data directory is not usable.
     pub lacks_data: tokio::sync::watch::Sender<Option<String>>,
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use raft_log::{Error, LastApplied, OnUnreadable, StateStore, VerifiedCheckpoint};
+use raft_log::{Error, LastApplied, Loss, OnUnreadable, Salvage, StateStore, VerifiedCheckpoint};
 use raft_state::history::History;
 use raft_state::object_history::HistoryTable;
 use raft_state::{Keyring, Revision, State, StateDelta, WatchCache};
@@ -29,6 +29,20 @@ pub trait StateStorage: History + HistoryTable {
         received: &Path,
         verified: VerifiedCheckpoint,
     ) -> Result<(State, LastApplied), Error>;
+    fn write_empty(&self, path: &Path) -> Result<(), Error>;
+
+    fn salvage(
+        &self,
+        _from: Salvage<'_>,
+        _keyring: Arc<dyn Keyring>,
+        _path: &Path,
+    ) -> Result<(), Error> {
+        Err(Error::Damaged { what: "the state", detail: "nothing of it can be read".to_owned() })
+    }
+
+    fn loss(&self) -> Loss {
+        Loss::default()
+    }
 }
 
 impl StateStorage for StateStore {
@@ -66,6 +80,23 @@ impl StateStorage for StateStore {
         keyring: Arc<dyn Keyring>,
     ) -> Result<VerifiedCheckpoint, Error> {
         self.verify_beside(path, keyring)
+    }
+
+    fn write_empty(&self, path: &Path) -> Result<(), Error> {
+        Self::write_empty(path)
+    }
+
+    fn salvage(
+        &self,
+        from: Salvage<'_>,
+        keyring: Arc<dyn Keyring>,
+        path: &Path,
+    ) -> Result<(), Error> {
+        self.salvage(from, keyring, path)
+    }
+
+    fn loss(&self) -> Loss {
+        self.loss()
     }
 
     fn share_entries_with(&self, live: Weak<WatchCache>) {

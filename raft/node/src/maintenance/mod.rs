@@ -4,21 +4,25 @@
 use std::sync::{Arc, Weak};
 
 use raft_state::store::Store;
+use tokio::sync::mpsc;
 
 use crate::environment::faults::Faults;
 use crate::maintenance::consistency_check::{ConsistencyChecker, HashResponder};
 use crate::maintenance::disk_space::DiskSpace;
+use crate::maintenance::reclaim::{ReclaimRequest, Reclaimer};
 use crate::maintenance::scrub::Scrubber;
 use crate::node::context::Context;
 use crate::repair::fence::Fence;
 use crate::storage::log::retention::LogRetention;
 use crate::storage::log::size::LogSize;
 use crate::storage::log::storage::CacheTrimmer;
+use crate::storage::state::applier::StateFiles;
 use crate::storage::state::hash_history::HashHistory;
 
 pub(crate) mod consistency_check;
 pub(crate) mod disk_space;
 pub(crate) mod history_compaction;
+pub(crate) mod reclaim;
 pub(crate) mod scrub;
 pub(crate) mod snapshot_policy;
 pub(crate) mod watch_progress;
@@ -29,6 +33,7 @@ pub(crate) struct Maintained {
     pub(crate) log_size: Arc<LogSize>,
     pub(crate) log_cache: CacheTrimmer,
     pub(crate) retention: LogRetention,
+    pub(crate) files: StateFiles,
     /// `None` where the disk is simulated.
     pub(crate) scrubber: Option<Scrubber>,
 }
@@ -62,13 +67,21 @@ pub(crate) fn start(
     maintained: Maintained,
     responder: Arc<HashResponder>,
     store: Weak<dyn Store>,
+    reclaim_requests: mpsc::UnboundedReceiver<ReclaimRequest>,
 ) {
-    let Maintained { log_size, log_cache, retention, scrubber } = maintained;
+    let Maintained { log_size, log_cache, retention, files, scrubber } = maintained;
     let Context { config, raft, peers, reader, applied, status, .. } = context.clone();
-    tokio::spawn(snapshot_policy::run(context.clone(), log_size, retention));
+    tokio::spawn(snapshot_policy::run(context.clone(), log_size, retention, files.health.clone()));
     tokio::spawn(watch_progress::run(reader, applied));
     tokio::spawn(log_cache.run());
     if let Some(scrubber) = scrubber {
+        let reclaimer = Reclaimer {
+            context: context.clone(),
+            state: scrubber.state.clone(),
+            files,
+            disk_space: responder.disk_space.clone(),
+        };
+        tokio::spawn(reclaimer.run(reclaim_requests));
         tokio::spawn(scrubber.run());
     }
     let checker =

@@ -3,7 +3,7 @@
 //! slowly enough not to disturb.
 //!
 //! The hash over the live entries is computed again, over the state in memory and over the latest
-//! snapshot. Damage makes this member step down (`repair/step_down.rs`).
+//! snapshot. `repair` says what follows from damage.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -15,10 +15,11 @@ use raft_log::{CheckpointReader, Error, StateStore};
 use raft_state::HashScrub;
 
 use crate::config::Scrub;
+use crate::environment::exit::Exit;
 use crate::node::metrics::{Metrics, increment};
 use crate::repair::damage::DamageReporter;
 use crate::storage::log::disk::LogDisk;
-use crate::storage::state::checkpoint::Checkpoints;
+use crate::storage::state::applier::StateFiles;
 use crate::storage::state::reader::StateReader;
 
 /// How much is read at a time. A member that stops waits for one piece.
@@ -36,9 +37,11 @@ pub(crate) struct Scrubber {
     pub(crate) log: Arc<LogDisk>,
     pub(crate) state: Arc<StateStore>,
     pub(crate) reader: Arc<StateReader>,
-    pub(crate) checkpoints: Arc<Checkpoints>,
+    pub(crate) files: StateFiles,
     pub(crate) metrics: Arc<Metrics>,
+    /// For damage to the log.
     pub(crate) damage: DamageReporter,
+    pub(crate) exit: Exit,
 }
 
 impl Scrubber {
@@ -50,31 +53,49 @@ impl Scrubber {
         }
         loop {
             tokio::time::sleep(self.config.every).await;
-            match self.pass().await {
-                Ok(()) => {
-                    increment(&self.metrics.scrub_passes);
-                    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-                    self.metrics.scrub_completed_s.store(now.as_secs(), Ordering::Relaxed);
-                }
-                Err(error) => {
-                    increment(&self.metrics.scrub_failures);
-                    if Error::is_damage_in(&error) {
-                        self.damage.report(format!("found by the scrub: {error}"));
-                    } else {
-                        tracing::error!("the scrub was interrupted: {error}");
-                    }
-                }
+            if self.pass().await {
+                increment(&self.metrics.scrub_passes);
+                let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+                self.metrics.scrub_completed_s.store(now.as_secs(), Ordering::Relaxed);
             }
         }
     }
 
-    /// Reads all data once.
-    async fn pass(&self) -> io::Result<()> {
-        self.check_wal(self.directory.join("log/rocksdb")).await?;
-        self.check_log().await?;
-        self.check_state().await?;
-        self.check_memory().await?;
-        self.check_checkpoint().await
+    /// Reads all data once, and returns whether it is sound. A failure in one part skips no other.
+    async fn pass(&self) -> bool {
+        let log = async {
+            self.check_wal(self.directory.join("log/rocksdb")).await?;
+            self.check_log().await
+        };
+        let is_log_sound = self.judge(log.await, |why| self.damage.report(why));
+
+        // Damaged memory must serve nothing more. The next start loads the state from the disk.
+        let is_memory_sound = self.judge(self.check_memory().await, |why| self.exit.now(&why));
+
+        let health = &self.files.health;
+        let generation = health.readable_generation();
+        let state = async {
+            self.check_state().await?;
+            self.check_checkpoint().await
+        };
+        // Files that a repair has replaced meanwhile no longer matter.
+        let state = state.await.or_else(|error| {
+            if health.readable_generation() == generation { Err(error) } else { Ok(()) }
+        });
+        let is_state_sound = self.judge(state, |why| health.report(why));
+        is_log_sound && is_memory_sound && is_state_sound
+    }
+
+    /// Returns whether a part is sound, and reports its damage.
+    fn judge(&self, checked: io::Result<()>, report: impl FnOnce(String)) -> bool {
+        let Err(error) = checked else { return true };
+        increment(&self.metrics.scrub_failures);
+        if Error::is_damage_in(&error) {
+            report(format!("found by the scrub: {error}"));
+        } else {
+            tracing::error!("the scrub was interrupted: {error}");
+        }
+        false
     }
 
     async fn check_state(&self) -> io::Result<()> {
@@ -143,7 +164,7 @@ impl Scrubber {
 
     /// Checks the latest checkpoint. It is not removed while it is read.
     async fn check_checkpoint(&self) -> io::Result<()> {
-        let Some(checkpoint) = self.checkpoints.latest() else { return Ok(()) };
+        let Some(checkpoint) = self.files.checkpoints.latest() else { return Ok(()) };
         self.check_wal(checkpoint.path().to_owned()).await?;
 
         let path = checkpoint.path().to_owned();

@@ -11,6 +11,7 @@ use crate::node::metrics::increment;
 use crate::raft::types::LogId;
 use crate::storage::log::retention::LogRetention;
 use crate::storage::log::size::LogSize;
+use crate::storage::state::health::StateHealth;
 
 /// Interval between checks of the log.
 const CHECK_EVERY: Duration = Duration::from_millis(500);
@@ -33,7 +34,12 @@ fn kept_bytes(keep_log_bytes: u64, store_bytes: u64) -> u64 {
 }
 
 /// Runs for as long as Raft does.
-pub(crate) async fn run(context: Context, size: Arc<LogSize>, retention: LogRetention) {
+pub(crate) async fn run(
+    context: Context,
+    size: Arc<LogSize>,
+    retention: LogRetention,
+    health: StateHealth,
+) {
     let Context { raft, metrics, .. } = &context;
     let limits = context.config.limits;
     let mut progress = context.applied.clone();
@@ -52,6 +58,9 @@ pub(crate) async fn run(context: Context, size: Arc<LogSize>, retention: LogRete
             }
         }
         ticks.tick().await;
+        if health.needs_log() {
+            continue;
+        }
         let (snapshot, applied, purged) = {
             let current = raft_metrics.borrow_watched();
             let index = |id: &Option<LogId>| id.map(|id| id.index);

@@ -128,11 +128,17 @@ pub struct Metrics {
     pub snapshots_installed: AtomicU64,
     /// Snapshots of other members that arrived damaged and were refused.
     pub snapshots_refused: AtomicU64,
+    /// Times that damage was found in the state's files.
+    pub state_damage_found: AtomicU64,
+    /// Times that the state's files were replaced after damage.
+    pub state_repairs: AtomicU64,
+    /// 1 while the state's files are damaged, or lack old versions or history.
+    pub state_damaged: AtomicU64,
     /// Bytes that the scrub has read and found sound.
     pub scrub_bytes: AtomicU64,
     /// Passes of the scrub that found no damage.
     pub scrub_passes: AtomicU64,
-    /// Passes of the scrub that found damage, or could not read.
+    /// Times that the scrub found damage, or could not read.
     pub scrub_failures: AtomicU64,
     /// When the last pass without damage ended, in seconds since 1970; 0 before the first.
     pub scrub_completed_s: AtomicU64,

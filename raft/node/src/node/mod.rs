@@ -24,8 +24,9 @@ use raft_state::store::{
     StoreStatus, WatchError,
 };
 use raft_state::{Command, Outcome, Revision, Snapshot};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::maintenance::reclaim::ReclaimRequest;
 use crate::maintenance::write_refusal::CurrentRefusal;
 use crate::members::admin::AdminClient;
 use crate::members::feature_level::FeatureLevels;
@@ -61,6 +62,7 @@ pub struct Node {
     pub(crate) byte_window: ByteWindow,
     pub(crate) read_index: ReadIndexQueue,
     pub(crate) leases: LeaseQueue,
+    pub(crate) reclaim: mpsc::UnboundedSender<ReclaimRequest>,
     pub(crate) write_refusal: Arc<CurrentRefusal>,
     /// Set before Raft is stopped on purpose.
     pub(crate) is_stopping: Arc<AtomicBool>,
@@ -178,6 +180,18 @@ impl Node {
             is_synced.await.ok()?;
             Some(latest)
         })
+    }
+
+    /// Gives the space of compacted versions and expired history on this member's disk back to the
+    /// file system. Reads and writes go on meanwhile.
+    ///
+    /// # Errors
+    /// When the disk lacks the room for it, is damaged or fails.
+    pub async fn defragment(&self) -> std::io::Result<()> {
+        let (done, result) = oneshot::channel();
+        // If sending fails, `done` is dropped.
+        let _ = self.reclaim.send(done);
+        result.await.map_err(|_| std::io::Error::other(STOPPING))?
     }
 
     /// The error is the message for the client.

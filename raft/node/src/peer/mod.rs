@@ -25,6 +25,7 @@ pub(crate) mod prewarm;
 pub(crate) mod request_stream;
 pub(crate) mod service;
 pub(crate) mod snapshot_transfer;
+pub(crate) mod state_transfer;
 pub(crate) mod stored_logs;
 pub(crate) mod transport;
 

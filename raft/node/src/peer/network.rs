@@ -30,10 +30,10 @@ use crate::peer::followers::BULK_BYTES;
 use crate::peer::heartbeat_stream::HeartbeatStream;
 use crate::peer::snapshot_transfer::{self, TransferError};
 use crate::raft::types::{Address, LeaderId, TypeConfig, Vote};
-use crate::repair::damage::DamageReporter;
 use crate::storage::log::entry::entry_size;
 use crate::storage::log::retention::LogRetention;
 use crate::storage::state::checkpoint::Checkpoint;
+use crate::storage::state::health::StateHealth;
 
 /// Makes a [`PeerNetwork`] for each peer.
 #[derive(Clone)]
@@ -46,7 +46,7 @@ pub(crate) struct PeerNetworkFactory {
 /// Checks a snapshot that a peer did not accept: the damage may be on this member's disk.
 #[derive(Clone)]
 pub(crate) struct SentSnapshotCheck {
-    pub(crate) damage: DamageReporter,
+    pub(crate) health: StateHealth,
     pub(crate) storage: Arc<dyn StateStorage>,
     pub(crate) keyring: Arc<dyn Keyring>,
 }
@@ -56,7 +56,7 @@ impl SentSnapshotCheck {
     async fn check(&self, error: &TransferError, checkpoint: &Checkpoint) {
         match error {
             TransferError::Unreadable(error) => {
-                self.damage.report(format!("its snapshot cannot be read: {error}"))
+                self.health.report(format!("its snapshot cannot be read: {error}"))
             }
             TransferError::Damaged(status) => {
                 tracing::error!("a peer refuses this member's snapshot: {}", status.message());
@@ -68,7 +68,7 @@ impl SentSnapshotCheck {
                     Ok(_) => {
                         tracing::warn!("the snapshot is sound here: it was damaged on its way")
                     }
-                    Err(error) => self.damage.report(format!("its snapshot is damaged: {error}")),
+                    Err(error) => self.health.report(format!("its snapshot is damaged: {error}")),
                 }
             }
             TransferError::NotStarted(status) => {

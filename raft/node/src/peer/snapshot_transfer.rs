@@ -29,7 +29,7 @@ use crate::storage::state::checkpoint::Checkpoint;
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Chunks read ahead of the network.
-const CHUNKS_AHEAD: usize = 4;
+pub(super) const CHUNKS_AHEAD: usize = 4;
 
 /// Why the transfer of a snapshot failed.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ pub(crate) async fn send(
 }
 
 /// Sends a chunk with `meta`, and then the part of each file that the peer does not hold.
-async fn read_files(
+pub(super) async fn read_files(
     checkpoint: Checkpoint,
     meta: pb::SnapshotMeta,
     held: Vec<u64>,
@@ -163,7 +163,7 @@ async fn read_file(
 }
 
 /// The files of a checkpoint. They are read once, however often a transfer breaks off.
-async fn cached_list(checkpoint: &Checkpoint) -> io::Result<Vec<pb::SnapshotFile>> {
+pub(super) async fn cached_list(checkpoint: &Checkpoint) -> io::Result<Vec<pb::SnapshotFile>> {
     if let Some(files) = checkpoint.files() {
         return Ok(files);
     }
@@ -189,7 +189,8 @@ fn list(directory: &Path) -> io::Result<Vec<pb::SnapshotFile>> {
     names
         .into_iter()
         .map(|name| {
-            let (bytes, checksum) = digest(&directory.join(&name))?;
+            let path = directory.join(&name);
+            let (bytes, checksum) = digest(&path).map_err(raft_log::Error::file(&path))?;
             Ok(pb::SnapshotFile { name, bytes, checksum })
         })
         .collect()
@@ -263,12 +264,7 @@ impl SnapshotReceiver {
         }
         let meta =
             meta.ok_or_else(|| Status::invalid_argument("the snapshot offer is empty"))?.clone();
-        if let Some(file) = meta.files.iter().find(|file| !is_file_name(&file.name)) {
-            return Err(Status::invalid_argument(format!(
-                "{:?} names no file of a snapshot",
-                file.name
-            )));
-        }
+        check_file_names(&meta)?;
 
         // There is one leader, and it sends one snapshot at a time. So an earlier transfer is dead,
         // even if its connection has not noticed yet.
@@ -318,14 +314,18 @@ impl SnapshotReceiver {
 
         while let Some(chunk) = next().await? {
             headers.check(chunk.header.as_ref())?;
-            let Some(file) = meta.files.get(chunk.file as usize) else {
-                return Err(Status::invalid_argument("a chunk names an unknown file"));
-            };
-            let name = &file.name;
-            let path = self.partial().join(name);
-            run_blocking(move || write_chunk(&path, &chunk))
-                .await
-                .map_err(|e| chunk_status(&e, format!("receiving {name} of a snapshot: {e}")))?;
+            store_chunk(&self.partial(), &meta, chunk).await?;
+        }
+
+        // A sender that gives up ends its stream like one that is done. That is no damage, and the
+        // next transfer goes on from here.
+        let partial = self.partial();
+        let files = meta.files.clone();
+        let is_short = move |file: &pb::SnapshotFile| {
+            held_bytes(&partial.join(&file.name)).is_ok_and(|held| held < file.bytes)
+        };
+        if run_blocking(move || Ok(files.iter().any(is_short))).await? {
+            return Err(Status::aborted("the snapshot's stream has ended early"));
         }
 
         // Check that the files are those that were offered.
@@ -373,6 +373,30 @@ impl SnapshotReceiver {
     }
 }
 
+pub(super) fn check_file_names(meta: &pb::SnapshotMeta) -> Result<(), Status> {
+    match meta.files.iter().find(|file| !is_file_name(&file.name)) {
+        Some(file) => {
+            Err(Status::invalid_argument(format!("{:?} names no file of a snapshot", file.name)))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Appends a chunk to its file in a directory.
+pub(super) async fn store_chunk(
+    directory: &Path,
+    meta: &pb::SnapshotMeta,
+    chunk: pb::SnapshotChunk,
+) -> Result<(), Status> {
+    let Some(pb::SnapshotFile { name, .. }) = meta.files.get(chunk.file as usize) else {
+        return Err(Status::invalid_argument("a chunk names an unknown file"));
+    };
+    let path = directory.join(name);
+    run_blocking(move || write_chunk(&path, &chunk))
+        .await
+        .map_err(|e| chunk_status(&e, format!("receiving {name} of a snapshot: {e}")))
+}
+
 /// The status for a chunk that was not written. Only damage makes the sender check its files.
 fn chunk_status(error: &io::Error, what: String) -> Status {
     match error.kind() {
@@ -382,7 +406,7 @@ fn chunk_status(error: &io::Error, what: String) -> Status {
 }
 
 /// Makes an empty directory, and deletes what was there.
-fn make_empty(directory: &Path) -> io::Result<()> {
+pub(crate) fn make_empty(directory: &Path) -> io::Result<()> {
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
@@ -417,7 +441,11 @@ fn write_chunk(path: &Path, chunk: &pb::SnapshotChunk) -> io::Result<()> {
 
 /// Checks and syncs every file, and moves the directory to where the next transfer does not touch
 /// it.
-fn verify_and_move(directory: &Path, files: &[pb::SnapshotFile], target: &Path) -> io::Result<()> {
+pub(super) fn verify_and_move(
+    directory: &Path,
+    files: &[pb::SnapshotFile],
+    target: &Path,
+) -> io::Result<()> {
     for expected in files {
         let path = directory.join(&expected.name);
         let file = fs::OpenOptions::new().append(true).create(true).open(&path)?;

@@ -90,16 +90,6 @@ impl Fence {
             }
         }
     }
-
-    /// Handles a failed read. Damage fences the member; an error that may be gone after a restart
-    /// only ends the process.
-    pub(crate) fn unreadable(&self, error: &raft_log::Error) {
-        if error.is_damage() {
-            self.fence(&error.to_string());
-        } else {
-            self.exit.now(&format!("the disk cannot be read: {error}"));
-        }
-    }
 }
 
 #[cfg(test)]

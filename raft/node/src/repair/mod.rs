@@ -1,5 +1,6 @@
-//! Repair of a member whose disk is damaged or went back in time: it steps down, and is rebuilt
-//! from its peers under a new id.
+//! What happens after damage. A damaged state is repaired in place: by `state_repair` while the
+//! member runs, and by `regain` at its start. A member whose log is damaged or went back in time has
+//! forgotten promises: it steps down, and is rebuilt from its peers under a new id.
 
 use tokio::sync::mpsc;
 
@@ -11,7 +12,12 @@ use crate::repair::step_down::StepDown;
 pub(crate) mod damage;
 pub(crate) mod fence;
 pub(crate) mod rebuild;
+pub(crate) mod regain;
+mod search;
+pub(crate) mod state_repair;
+pub(crate) mod stateless;
 pub(crate) mod step_down;
+mod workspace;
 
 /// Starts to wait for damage: then this member steps down and fences itself.
 pub(crate) fn start(

@@ -13,19 +13,22 @@ use crate::config::NodeConfig;
 use crate::environment::simulation::{RandomSource, is_simulated, run_blocking};
 use crate::raft::types::LogId;
 use crate::repair::fence;
+use crate::repair::stateless::Stateless;
 use crate::storage::log::disk::LogDisk;
 
 /// The files and directories with a member's data, in its data directory.
-const DATA: [&str; 5] = ["log", "state", "snapshots", "incoming", "identity"];
+const DATA: [&str; 6] = ["log", "state", "snapshots", "incoming", "standing", "identity"];
 
 /// The directory, in the data directory, that they are moved to. The next rebuild overwrites it;
 /// an operator may remove it.
-const ASIDE: &str = "damaged";
+pub(super) const ASIDE: &str = "damaged";
 
 /// Why a data directory is not opened.
 pub(crate) enum OpenError {
     /// It is damaged, or was fenced before.
     Fenced(String),
+    /// Only its state is damaged.
+    Stateless(Box<Stateless>),
     Other(io::Error),
 }
 
@@ -45,9 +48,8 @@ impl From<Error> for OpenError {
     }
 }
 
-/// Checks that log and state belong together: the log must begin no later than after the applied
-/// position, and a member that has applied entries must have a vote.
-pub(crate) fn check_log_and_state(log: &LogDisk, applied: Option<LogId>) -> Result<(), Error> {
+/// Checks that the log begins no later than after the applied position.
+pub(crate) fn check_log_reaches_state(log: &LogDisk, applied: Option<LogId>) -> Result<(), Error> {
     let purged = log.range().0.map(|id| id.index);
     let applied = applied.map(|id| id.index);
     if purged > applied {
@@ -55,6 +57,12 @@ pub(crate) fn check_log_and_state(log: &LogDisk, applied: Option<LogId>) -> Resu
             format!("it was applied up to {applied:?}, and the log begins after {purged:?}");
         return Err(Error::Damaged { what: "the state", detail });
     }
+    Ok(())
+}
+
+/// Checks that a member that has applied entries has a vote.
+pub(crate) fn check_vote(log: &LogDisk, applied: Option<LogId>) -> Result<(), Error> {
+    let applied = applied.map(|id| id.index);
     // A restored member has a state at the first index, and no log.
     if log.vote().is_none() && applied > Some(0) {
         let detail = format!("it is empty, and the state was applied up to {applied:?}");

@@ -36,7 +36,10 @@ use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::raft::Raft;
 use crate::raft::types::{NodeId, StoredMembership};
 use crate::repair::damage;
-use crate::repair::rebuild::OpenError;
+use crate::repair::rebuild::{FencedDirectory, OpenError};
+use crate::repair::regain::regain;
+use crate::repair::state_repair::Repaired;
+use crate::repair::stateless::Stateless;
 use crate::storage::data_directory::{OpenedData, SharedParts};
 use crate::storage::log::retention::LogRetention;
 use crate::storage::state::applied::AppliedState;
@@ -78,6 +81,7 @@ impl StartError {
         let directory = config.data_dir.clone();
         match error {
             OpenError::Fenced(reason) => Self::Fenced { directory, reason },
+            OpenError::Stateless(stateless) => Self::Fenced { directory, reason: stateless.why },
             OpenError::Other(error) => Self::Data { directory, reason: error.to_string() },
         }
     }
@@ -131,15 +135,24 @@ async fn start(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResou
     let shared = shared_parts(hooks);
     let listener = listen(&config, &shared.hooks, &shared.revocations).await?;
     let timeouts = Arc::new(Timeouts::new(config.timing, shared.pending_writes.clone()));
-    let directory = Directory::open(&config, &shared).await.map_err(open_error)?;
+    let opened = match Directory::open(&config, &shared).await {
+        Err(OpenError::Stateless(stateless)) => Err(stateless),
+        opened => Ok(opened.map_err(open_error)?),
+    };
 
     // The port answers hello from here on. Otherwise founders that start together would wait for
     // each other for ever.
-    let cluster = directory.identity().cluster.clone();
+    let identity =
+        opened.as_ref().map_or_else(|stateless| &stateless.identity, Directory::identity);
+    let cluster = identity.cluster.clone();
     let port = PeerPort::serve(listener, &config, &cluster);
     let levels = Arc::new(FeatureLevels::new(config.level));
     let connector = Connector { config: &config, shared: &shared, cluster, timeouts, levels };
     let connect = |id, membership| connector.connect(id, membership);
+    let directory = match opened {
+        Ok(directory) => directory,
+        Err(stateless) => Box::pin(connector.reopen(*stateless)).await.map_err(open_error)?,
+    };
     let gate = port.service.gate.clone();
     let identified = Box::pin(identify(&config, &shared, directory, gate, connect)).await;
     let Identified { data, inquiry, founders } = identified.map_err(open_error)?;
@@ -204,7 +217,7 @@ impl PeerPort {
 /// Makes the connections to the peers. They carry this member's id, which the membership check may
 /// change.
 struct Connector<'a> {
-    config: &'a NodeConfig,
+    config: &'a Arc<NodeConfig>,
     shared: &'a SharedParts,
     cluster: String,
     timeouts: Arc<Timeouts>,
@@ -212,6 +225,21 @@ struct Connector<'a> {
 }
 
 impl Connector<'_> {
+    /// Regains a state, and opens the data directory with it; or else fences the directory.
+    async fn reopen(&self, stateless: Stateless) -> Result<Directory, OpenError> {
+        let Self { config, shared, .. } = self;
+        let peers = self.connect(stateless.identity.member, stateless.membership.clone());
+        let regained = regain(config, shared, stateless, &peers).await;
+        peers.close();
+        match regained {
+            Ok(()) => Directory::open(config, shared).await,
+            Err(OpenError::Fenced(why)) => {
+                Ok(Directory::Fenced(FencedDirectory::lock(config).await?, why))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     fn connect(&self, id: NodeId, membership: StoredMembership) -> Arc<Peers> {
         let Self { config, shared, .. } = self;
         let headers = MessageHeaders {
@@ -248,6 +276,7 @@ struct Core {
     /// Damage that was found on this member's disk.
     damage_reports: mpsc::UnboundedReceiver<String>,
     maintained: Maintained,
+    repaired: Repaired,
 }
 
 impl Core {
@@ -260,27 +289,32 @@ impl Core {
     ) -> Result<(Self, HeldResources), StartError> {
         let had_entries = data.last().entries > 0;
         let OpenedData { lock, identity, mut log, state, database, snapshot_receiver } = data;
-        let OpenedState { mut machine, storage, reader, applied, thread } = state;
+        let OpenedState { mut machine, reader, applied, thread } = state;
 
         // openraft will own the log and the state machine, so other tasks take their handles now.
         let (damage, damage_reports) = damage::reports();
         let retention = LogRetention::default();
+        let files = machine.files();
         let scrubber = database.map(|state| Scrubber {
             config: config.scrub,
             directory: config.data_dir.clone(),
             log: log.disk(),
             state,
             reader: reader.clone(),
-            checkpoints: machine.checkpoints(),
+            files: files.clone(),
             metrics: shared.metrics.clone(),
             damage: damage.clone(),
+            exit: shared.hooks.exit.clone(),
         });
         let maintained = Maintained {
             log_size: log.size(),
             log_cache: log.cache_trimmer(),
             retention: retention.clone(),
+            files: files.clone(),
             scrubber,
         };
+        let repaired =
+            Repaired { files: files.clone(), applier: machine.applier(), log: log.disk(), damage };
         let backlog = ApplyBacklog {
             size: log.size(),
             committed: log.disk().commits(),
@@ -292,7 +326,11 @@ impl Core {
             .await
             .map_err(|error| StartError::Raft(format!("replaying the log: {error}")))?;
         peers.headers.levels.open(applied.clone());
-        let snapshot_check = SentSnapshotCheck { damage, storage, keyring: config.keyring.clone() };
+        let snapshot_check = SentSnapshotCheck {
+            health: files.health,
+            storage: files.storage,
+            keyring: config.keyring.clone(),
+        };
         let network = PeerNetworkFactory { peers: peers.clone(), snapshot_check, retention };
         let raft = Raft::build(identity.member, raft_config, network, log, machine)
             .await
@@ -311,6 +349,7 @@ impl Core {
             snapshot_receiver,
             damage_reports,
             maintained,
+            repaired,
         };
         Ok((core, resources))
     }

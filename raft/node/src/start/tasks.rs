@@ -22,8 +22,10 @@ use crate::node::readiness::StatusPublisher;
 use crate::peer;
 use crate::peer::service::append::AppendContext;
 use crate::peer::service::handlers::PeerHandlers;
+use crate::peer::state_transfer::StateSender;
 use crate::raft::types::{Address, NodeId};
 use crate::repair;
+use crate::repair::state_repair::StateRepair;
 use crate::requests::leases;
 use crate::requests::leases::request::LeaseQueue;
 use crate::requests::propose;
@@ -76,6 +78,7 @@ pub(super) fn start(
     let (router, proposals) = propose::router(&context, pending.clone(), batch.clone());
     let (broken, broken_streams) = mpsc::unbounded_channel();
     let (notify_timer, timer_events) = mpsc::unbounded_channel();
+    let (reclaim, reclaim_requests) = mpsc::unbounded_channel();
 
     // The clients' side.
     let node = Arc::new_cyclic(|node: &Weak<Node>| Node {
@@ -88,6 +91,7 @@ pub(super) fn start(
         byte_window: ByteWindow::new(),
         read_index: read_index.clone(),
         leases: leases.clone(),
+        reclaim,
         write_refusal: responder.write_refusal.clone(),
         is_stopping: Arc::default(),
         is_removed: Arc::default(),
@@ -115,6 +119,11 @@ pub(super) fn start(
         votes: confirmer.votes.clone(),
         leases: leases.clone(),
         snapshots: core.snapshot_receiver,
+        states: StateSender {
+            files: core.repaired.files.clone(),
+            applied: context.applied.clone(),
+            keyring: context.config.keyring.clone(),
+        },
         admin: node.admin.clone(),
         responder: responder.clone(),
         is_first_member: context.config.is_first_member(context.id()),
@@ -145,7 +154,8 @@ pub(super) fn start(
     repair::start(&context, &node.admin, fence.clone(), core.damage_reports);
     tokio::spawn(membership_check::running::run(context.clone(), inquiry, fence, is_removed));
     propose::start(&context, router, queued_proposals, manager_window);
-    maintenance::start(&context, core.maintained, responder, store.clone());
+    maintenance::start(&context, core.maintained, responder, store.clone(), reclaim_requests);
+    StateRepair::start(&context, core.repaired, store.clone());
     tokio::spawn(confirmer.run(pending_reads));
     election::start(&context, voter, timer_events, broken_streams);
     peer::start(&context.peers, &context.status);

@@ -4,24 +4,28 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_log::{Identity, StateStore};
+use raft_log::{HeldFiles, Identity, StateStore};
 use raft_membership::Position;
 
 use crate::config::NodeConfig;
 use crate::environment::simulation::{RandomSource, run_blocking};
-use crate::environment::{Hooks, OpenedStorage};
+use crate::environment::{Hooks, LoadedState, OpenedStorage};
 use crate::members::recover::latest_membership;
 use crate::node::metrics::Metrics;
 use crate::peer::certificates::revocations::Revocations;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::raft::types::{Vote, position};
-use crate::repair::fence::{self, Fence};
+use crate::repair::fence;
 use crate::repair::rebuild::{self, OpenError};
+use crate::repair::stateless::Stateless;
 use crate::storage::log::disk::LogDisk;
 use crate::storage::log::pending_writes::PendingWrites;
 use crate::storage::log::storage::LogStorage;
+use crate::storage::state::applied::decode_applied;
+use crate::storage::state::applier::ApplyListeners;
+use crate::storage::state::checkpoint::Checkpoints;
 use crate::storage::state::hash_history::HashHistory;
-use crate::storage::state::machine::{self, ApplyListeners, OpenedState, StateMachine};
+use crate::storage::state::machine::{self, OpenedState, StateMachine};
 use crate::storage::state::pending_proposals::PendingProposals;
 use crate::storage::state::removed_ids::RemovedIds;
 
@@ -75,8 +79,8 @@ impl OpenedData {
     pub(crate) async fn close(self) -> io::Result<()> {
         run_blocking(move || {
             let Self { lock, log, state, database, snapshot_receiver, .. } = self;
-            let OpenedState { machine, storage, reader, thread, .. } = state;
-            drop((log, database, snapshot_receiver, machine, storage, reader));
+            let OpenedState { machine, reader, thread, .. } = state;
+            drop((log, database, snapshot_receiver, machine, reader));
             if thread.is_some_and(|applier| applier.join().is_err()) {
                 tracing::error!("the thread that applies the log panicked");
             }
@@ -98,7 +102,7 @@ pub(crate) async fn open(
     let keyring = config.keyring.clone();
     let metrics = shared.metrics.clone();
     let pending_writes = shared.pending_writes.clone();
-    let Hooks { faults, environment, exit, .. } = shared.hooks.clone();
+    let Hooks { faults, environment, .. } = shared.hooks.clone();
 
     let apply_faults = faults.clone();
     let listeners = ApplyListeners {
@@ -107,7 +111,6 @@ pub(crate) async fn open(
         removed_ids: shared.removed_ids.clone(),
         revocations: shared.revocations.clone(),
         hash_history: shared.hash_history.clone(),
-        fence: Fence::new(&directory, exit),
         environment: environment.clone(),
         is_skipped: Box::new(move |command| {
             apply_faults.as_ref().is_some_and(|faults| faults.is_skipped(id, command))
@@ -124,42 +127,84 @@ pub(crate) async fn open(
             return Err(OpenError::Fenced(why));
         }
 
-        let (disk, database, loaded): (_, _, machine::Loaded) = match environment {
+        let held = environment.is_none().then(|| HeldFiles::hold(&directory));
+        let Databases { disk, database, loaded } = match environment {
             Some(environment) => {
-                let OpenedStorage { log, recovered, storage, state, applied } =
-                    environment.open(keyring.clone())?;
-                (LogDisk::new(log, recovered)?, None, (storage, state, applied))
+                let OpenedStorage { log, recovered, state } = environment.open(keyring.clone())?;
+                Databases { disk: LogDisk::new(log, recovered)?, database: None, loaded: state }
             }
-            None => {
-                let before_write = move || {
-                    if let Some(faults) = &faults {
-                        faults.wait_for_disk(id);
-                    }
-                };
-                let (disk, loaded) = std::thread::scope(|scope| {
-                    let log = scope.spawn(|| LogDisk::open(&directory.join("log"), before_write));
-                    let loaded = machine::load(&directory, keyring.clone());
-                    (log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), loaded)
-                });
-                let disk = disk?;
-                let (database, state, applied) = loaded?;
-                (disk, Some(database.clone()), (database, state, applied))
-            }
+            None => Databases::open(&directory, keyring.clone(), move || {
+                if let Some(faults) = &faults {
+                    faults.wait_for_disk(id);
+                }
+            })?,
         };
-        let state = machine::open(&directory, loaded, &disk, keyring.clone(), listeners)?;
-        rebuild::check_log_and_state(&disk, state.machine.applied())?;
+
+        let loaded = loaded.map_err(io::Error::from).and_then(|loaded| {
+            rebuild::check_log_reaches_state(&disk, decode_applied(&loaded.2)?.last_log_id)?;
+            let snapshots = directory.join("snapshots");
+            let checkpoints =
+                Checkpoints::open(&snapshots, loaded.0.clone(), disk.purged(), metrics.clone())?;
+            Ok((loaded, checkpoints))
+        });
+        let (loaded, checkpoints) = match loaded {
+            Ok(opened) => opened,
+            Err(error) if raft_log::Error::is_damage_in(&error) => {
+                drop((database, held));
+                let why = error.to_string();
+                return Err(match Stateless::of(&directory, lock, disk, &why)? {
+                    Some(stateless) => OpenError::Stateless(Box::new(stateless)),
+                    None => OpenError::Fenced(why),
+                });
+            }
+            Err(error) => return Err(error.into()),
+        };
+        rebuild::check_vote(&disk, decode_applied(&loaded.2)?.last_log_id)?;
+        if let Some(held) = held {
+            held.release();
+        }
+        let state =
+            machine::open(&directory, loaded, checkpoints, &disk, keyring.clone(), listeners)?;
 
         let log = LogStorage::new(disk, pending_writes, metrics.clone());
         let identity = load_identity(&directory, &config, &log.disk(), &state.machine)?;
         let snapshot_receiver = SnapshotReceiver::new(
             directory.join("incoming"),
-            state.storage.clone(),
+            state.machine.files().storage,
             keyring,
             metrics,
         )?;
         Ok(OpenedData { lock, identity, log, state, database, snapshot_receiver })
     };
     run_blocking(move || Ok(work())).await?
+}
+
+/// The log, and the state or the reason why it cannot be loaded.
+struct Databases {
+    disk: LogDisk,
+    /// The database of the state; `None` where the disk is simulated.
+    database: Option<Arc<StateStore>>,
+    loaded: Result<LoadedState, raft_log::Error>,
+}
+
+impl Databases {
+    /// Opens both at once. Blocks while all of the state is read.
+    fn open(
+        directory: &Path,
+        keyring: Arc<dyn raft_state::Keyring>,
+        before_write: impl Fn() + Send + 'static,
+    ) -> io::Result<Self> {
+        let (disk, opened) = std::thread::scope(|scope| {
+            let log = scope.spawn(|| LogDisk::open(&directory.join("log"), before_write));
+            let opened = StateStore::open(&directory.join("state"), keyring);
+            (log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), opened)
+        });
+        let mut database = None;
+        let loaded = opened.map(|(store, state, applied)| -> LoadedState {
+            (database.insert(Arc::new(store)).clone(), state, applied)
+        });
+        Ok(Self { disk: disk?, database, loaded })
+    }
 }
 
 /// Reads the identity, and completes it: a new directory draws a birth, and a restored one gets its

@@ -1,11 +1,12 @@
-//! Damaged disks: members are fenced and rebuilt.
+//! Damaged disks after which members are fenced and rebuilt: a damaged log, or a damaged state at the
+//! feature level of the release before.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use raft_node::{Scrub, StartError};
+use raft_node::{FEATURE_LEVEL, OLDEST_LEVEL, Scrub, StartError};
 
 use crate::cluster::{Cluster, sees, sees_soon, wait_for};
 
@@ -48,10 +49,14 @@ fn cut_log(data: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_member_is_rebuilt_under_a_new_id() {
-    for (what, damage) in
-        [("log", damage_log as fn(&Path)), ("state", damage_state), ("end of the log", cut_log)]
-    {
-        let mut cluster = Cluster::start(3).await;
+    for (what, level, damage) in [
+        ("log", FEATURE_LEVEL, damage_log as fn(&Path)),
+        ("state", OLDEST_LEVEL, damage_state),
+        ("end of the log", FEATURE_LEVEL, cut_log),
+    ] {
+        let mut cluster = Cluster::new(3);
+        cluster.level = level;
+        cluster.start_all().await;
         let victim = cluster.follower().await;
         let mut names = Vec::new();
         for _ in 0..20 {
@@ -118,6 +123,7 @@ async fn damaged_members_never_form_a_new_cluster() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_damaged_snapshot_is_rebuilt() {
     let (mut cluster, exits) = Cluster::new_with_exits(3);
+    cluster.level = OLDEST_LEVEL;
     cluster.limits.snapshot_log_bytes = 20_000;
     cluster.limits.keep_log_bytes = 2_000;
     cluster.start_all().await;
@@ -159,14 +165,15 @@ fn damage_snapshot(data: &Path) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_scrub_finds_damage_and_the_member_is_rebuilt() {
-    for (what, leads, damage) in [
-        ("the log's WAL", true, damage_wal as fn(&Path)),
-        ("the state", false, damage_state),
-        ("the snapshot", true, damage_snapshot),
+    for (what, level, leads, damage) in [
+        ("the log's WAL", FEATURE_LEVEL, true, damage_wal as fn(&Path)),
+        ("the state", OLDEST_LEVEL, false, damage_state),
+        ("the snapshot", OLDEST_LEVEL, true, damage_snapshot),
     ] {
         let (mut cluster, exits) = Cluster::new_with_exits(3);
         cluster.limits.snapshot_log_bytes = 20_000;
         cluster.limits.keep_log_bytes = 2_000;
+        cluster.level = level;
         cluster.scrub = Scrub { every: Duration::from_millis(100), bytes_per_second: 10 << 20 };
         cluster.start_all().await;
         let leader = cluster.leader().await;

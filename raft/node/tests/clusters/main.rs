@@ -20,5 +20,6 @@ mod rollback;
 mod settings;
 mod slow_network;
 mod snapshots;
+mod state_damage;
 mod stepping_down;
 mod uncommitted_changes;

@@ -120,6 +120,14 @@ impl RequestTable {
         since.0 + kept < self.position().0
     }
 
+    /// The rows that [`RequestTable::load`] makes this table from.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = ClusterMetadataChange> {
+        let records = self.by_number.iter();
+        records.map(|(number, record)| {
+            NumberedRequest { number: *number, record: record.clone() }.change()
+        })
+    }
+
     /// Adds a record, after making room for it. `compacted` is the store's compaction floor.
     pub(crate) fn add(
         &mut self,

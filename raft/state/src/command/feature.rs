@@ -15,6 +15,9 @@ pub enum Feature {
 }
 
 impl Feature {
+    /// A member with a damaged state keeps its id. It asks its peers for a state, and may store one
+    /// that has lost old versions.
+    pub const STATE_REPAIR: Self = Self::KubernetesKeyIds;
     /// Snapshots in etcd's format have Secrets encrypted. The release before would restore the
     /// ciphertext as their value.
     pub const ENCRYPTED_ETCD_SNAPSHOTS: Self = Self::KubernetesKeyIds;

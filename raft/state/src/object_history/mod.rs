@@ -22,8 +22,8 @@ use self::namespace_index::NamespaceIndex;
 pub use self::reader::{HistoryReader, PastVersion, Scope};
 pub(crate) use self::recorder::Recorder;
 pub use self::rows::{
-    COVERAGE_KEY, HistoryTable, Row, Rows, Unreadable, change_key, floor_in, is_change_key,
-    revision_of_row,
+    COVERAGE_KEY, HistoryTable, PROGRESS_KEY, Row, Rows, Unreadable, change_in, change_key,
+    floor_in, is_change_key, marks_in, revision_of_row,
 };
 use crate::Revision;
 use crate::snapshot::partition;
@@ -140,14 +140,24 @@ pub struct HistoryDelta {
 }
 
 impl HistoryDelta {
-    /// Changes of a history that is restored, in order, with their index.
-    pub fn restored(changes: &[(Change, Replaced)]) -> Self {
+    /// One batch of the changes of a history that is written again, in order, with their index. The
+    /// clock may have stepped back between two batches, so `last_timed` carries the revision and
+    /// the time of the last change to the next one.
+    pub fn restored(
+        changes: Vec<(Change, Replaced)>,
+        last_timed: &mut Option<(Revision, i64)>,
+    ) -> Self {
         let mut by_namespace = NamespaceIndex::default();
         changes.iter().for_each(|(change, _)| by_namespace.add(change));
+
         let timed = changes.iter().filter(|(change, _)| change.operation != Operation::Purged);
-        let clock_steps =
-            clock_steps::between(timed.map(|(change, _)| (change.revision, change.time_ms)));
-        Self { changes: changes.to_vec(), by_namespace, clock_steps, ..Self::default() }
+        let timed = last_timed
+            .take()
+            .into_iter()
+            .chain(timed.map(|(change, _)| (change.revision, change.time_ms)));
+        let clock_steps = clock_steps::between(timed.clone());
+        *last_timed = timed.last();
+        Self { changes, by_namespace, clock_steps, ..Self::default() }
     }
 
     /// Whether there is nothing to write.

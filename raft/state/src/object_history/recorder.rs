@@ -57,6 +57,12 @@ impl Recorder {
         Ok(recorder)
     }
 
+    /// The coverage and the progress, as a change of an empty history.
+    pub(crate) fn marks(&self) -> HistoryDelta {
+        let coverage = Some(self.coverage.clone());
+        HistoryDelta { coverage, progress: Some(self.progress), ..HistoryDelta::default() }
+    }
+
     /// Records the events of one command.
     pub(crate) fn record(
         &mut self,

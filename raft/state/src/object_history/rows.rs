@@ -24,7 +24,8 @@ pub(super) const BY_KEY: u8 = b'k';
 pub(super) const BY_NAMESPACE: u8 = b'n';
 const CLOCK_STEPS: u8 = b't';
 const INDEXED: &[u8] = b"i";
-const PROGRESS: &[u8] = b"p";
+/// The key of the [`Progress`].
+pub const PROGRESS_KEY: &[u8] = b"p";
 /// The key of the [`Coverage`].
 pub const COVERAGE_KEY: &[u8] = b"s";
 
@@ -50,6 +51,13 @@ pub trait Rows {
     /// # Errors
     /// When the disk fails.
     fn seek(&mut self, from: &[u8]) -> Result<Option<Row<'_>>, Unreadable>;
+}
+
+/// Rows of which none can be read.
+impl Rows for Unreadable {
+    fn seek(&mut self, _: &[u8]) -> Result<Option<Row<'_>>, Unreadable> {
+        Err(self.clone())
+    }
 }
 
 /// The table of a member.
@@ -86,6 +94,27 @@ pub fn revision_of_row(key: &[u8]) -> Option<Revision> {
 /// When it is damaged.
 pub fn floor_in(value: &[u8]) -> Result<Revision, Unreadable> {
     Ok(decode::<Coverage>(value)?.floor)
+}
+
+/// The change in the value of a [`change_key`].
+///
+/// # Errors
+/// When it is damaged.
+pub fn change_in(value: &[u8]) -> Result<(Change, Replaced), Unreadable> {
+    decode(value)
+}
+
+/// The values of [`COVERAGE_KEY`] and [`PROGRESS_KEY`], as a change of an empty history.
+///
+/// # Errors
+/// When one is damaged.
+pub fn marks_in(
+    coverage: Option<&[u8]>,
+    progress: Option<&[u8]>,
+) -> Result<HistoryDelta, Unreadable> {
+    let coverage = coverage.map(decode).transpose()?;
+    let progress = progress.map(decode).transpose()?;
+    Ok(HistoryDelta { coverage, progress, ..HistoryDelta::default() })
 }
 
 /// The key of an index row. Each byte of the name, which is UTF-8, is raised by one. So no byte
@@ -191,7 +220,7 @@ fn read_or_default<T: DeserializeOwned + Default>(
 }
 
 pub(super) fn marks(rows: &mut dyn Rows) -> Result<(Coverage, Progress), Unreadable> {
-    Ok((read_or_default(rows, COVERAGE_KEY)?, read_or_default(rows, PROGRESS)?))
+    Ok((read_or_default(rows, COVERAGE_KEY)?, read_or_default(rows, PROGRESS_KEY)?))
 }
 
 impl HistoryDelta {
@@ -247,7 +276,7 @@ impl HistoryDelta {
             write(COVERAGE_KEY, Some(encode(buffer, coverage)));
         }
         if let Some(progress) = &self.progress {
-            write(PROGRESS, Some(encode(buffer, progress)));
+            write(PROGRESS_KEY, Some(encode(buffer, progress)));
         }
         Ok(())
     }

@@ -73,7 +73,7 @@ impl WatchCache {
         let mut rest = &changed.later_versions[..];
         while !rest.is_empty() {
             let page = rest[..rest.len().min(VERSIONS_PAGE)].to_vec();
-            let Some(versions) = self.history.versions_at(page, revision).await else {
+            let Some(versions) = self.history.versions_at(page, revision).await? else {
                 return Err(self.compacted(revision).await);
             };
             for (at, record) in versions {
@@ -122,7 +122,7 @@ impl WatchCache {
 
         let mut next = RevisionKey::after(revision);
         while next.revision <= unindexed {
-            let ChangePage { changes, rest } = self.history.page(next, HISTORY_PAGE).await;
+            let ChangePage { changes, rest } = self.history.page(next, HISTORY_PAGE).await?;
             let Some(last) = changes.last() else { return Err(self.compacted(revision).await) };
             next = rest.unwrap_or(RevisionKey::after(last.at.revision));
             for StoredChange { at, record, .. } in changes {

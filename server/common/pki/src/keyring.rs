@@ -331,16 +331,19 @@ impl Keyring {
             .fill(&mut nonce)
             .expect("the system's randomness does not fail once it has begun");
 
+        let ciphertext = sealing.encrypt(key, nonce, json);
+        Payload::Sealed { key_id: sealing.id, nonce, ciphertext, splice_at }
+    }
+}
+
+impl Key {
+    fn encrypt(&self, key: &[u8], nonce: [u8; 12], json: &[u8]) -> Bytes {
         let mut buffer = json.to_vec();
-        sealing
-            .cipher
-            .seal_in_place_append_tag(
-                Nonce::assume_unique_for_key(nonce),
-                Aad::from(key),
-                &mut buffer,
-            )
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        self.cipher
+            .seal_in_place_append_tag(nonce, Aad::from(key), &mut buffer)
             .expect("an object is far below the cipher's limit");
-        Payload::Sealed { key_id: sealing.id, nonce, ciphertext: buffer.into(), splice_at }
+        buffer.into()
     }
 }
 
@@ -362,6 +365,10 @@ impl raft_state::Keyring for Keyring {
 
     fn seal(&self, key: &[u8], json: &[u8], splice_at: u32) -> Payload {
         self.seal_with(self.active(), key, json, splice_at)
+    }
+
+    fn seal_again(&self, key: &[u8], key_id: u32, nonce: &[u8; 12], json: &[u8]) -> Option<Bytes> {
+        Some(self.keys.iter().find(|key| key.id == key_id)?.encrypt(key, *nonce, json))
     }
 
     fn keyed_digests(&self, message: &[u8]) -> Vec<[u8; 16]> {
@@ -407,6 +414,18 @@ mod tests {
     use raft_state::Keyring as _;
 
     use super::*;
+
+    #[test]
+    fn sealing_again_gives_the_same_ciphertext() {
+        let directory = tempfile::tempdir().unwrap();
+        let keyring = Keyring::open_or_generate(&directory.path().join("keys")).unwrap();
+        let Payload::Sealed { key_id, nonce, ciphertext, .. } = keyring.seal(b"/a", b"secret", 0)
+        else {
+            panic!("it is not sealed");
+        };
+        assert_eq!(keyring.seal_again(b"/a", key_id, &nonce, b"secret"), Some(ciphertext));
+        assert_eq!(keyring.seal_again(b"/a", key_id ^ 1, &nonce, b"secret"), None);
+    }
 
     #[test]
     fn what_is_sealed_opens_under_its_own_key_alone() {

@@ -370,8 +370,7 @@ impl EtcdApi {
             "Hash" => unary(Ok(self.hash())),
             "HashKV" => unary(self.hash_kv(message.parse()?, deadline).await),
             "Alarm" => unary(self.alarm(message.parse()?, deadline).await),
-            // Compaction frees the space itself.
-            "Defragment" => unary(Ok(pb::DefragmentResponse { header: None })),
+            "Defragment" => unary(self.defragment().await),
             "Snapshot" => Ok(self.stream(self.snapshot(deadline).await?)),
             "MoveLeader" => unary(self.move_leader(message.parse()?, deadline).await),
             "Downgrade" => unary(self.downgrade(&message.parse()?)),

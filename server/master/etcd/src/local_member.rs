@@ -22,6 +22,14 @@ pub trait LocalMember: Send + Sync + 'static {
     /// When that member does not lead by the deadline.
     fn move_leader(&self, to: u64, deadline: Instant) -> BoxFuture<'_, Result<(), Status>>;
 
+    /// Frees the disk space of what is compacted, if this member has a disk.
+    ///
+    /// # Errors
+    /// When the disk lacks the room for it, or fails.
+    fn defragment(&self) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+
     /// The keys that encrypt Secrets in a snapshot, if this member has any.
     fn snapshot_keyring(&self) -> Option<Arc<dyn Keyring>> {
         None

@@ -35,13 +35,18 @@ impl EtcdApi {
             raft_term: status.term,
             raft_applied_index: status.applied_index,
             errors,
-            // Freed space is reused at once: defragmenting would gain nothing.
+            // The size counts no deleted data, so defragmenting does not change it.
             db_size_in_use: size,
             is_learner: status.members.iter().any(|member| member.id == status.id && !member.voter),
             storage_version: CLUSTER_VERSION.to_owned(),
             db_size_quota: signed(self.quota_bytes()),
             downgrade_info: Some(pb::DowngradeInfo::default()),
         }
+    }
+
+    pub(crate) async fn defragment(&self) -> Result<pb::DefragmentResponse, Status> {
+        self.member.defragment().await.map_err(Status::internal)?;
+        Ok(pb::DefragmentResponse { header: None })
     }
 
     /// The state hash, which includes leases.

@@ -152,6 +152,10 @@ impl EtcdMember {
 }
 
 impl LocalMember for EtcdMember {
+    fn defragment(&self) -> BoxFuture<'_, std::io::Result<()>> {
+        Box::pin(self.node.defragment())
+    }
+
     fn snapshot_keyring(&self) -> Option<Arc<dyn Keyring>> {
         if self.node.levels().allow(Feature::ENCRYPTED_ETCD_SNAPSHOTS) {
             self.keyring.clone()

@@ -7,8 +7,14 @@ use tokio::sync::mpsc;
 
 use crate::environment::simulation::{is_simulated, simulated_delay};
 
-/// Takes jobs. When it is dropped, those that are queued are done, and the thread ends.
+/// Takes jobs. When the last clone is dropped, the queued jobs are done, and the thread ends.
 pub(crate) struct Worker<J>(mpsc::UnboundedSender<J>);
+
+impl<J> Clone for Worker<J> {
+    fn clone(&self) -> Self {
+        Self(self.0.clone())
+    }
+}
 
 impl<J: Send + 'static> Worker<J> {
     /// Starts a thread with this name; in a simulation, a task. `work` gets all queued jobs at

@@ -15,6 +15,7 @@ use crate::peer::identity::PeerIdentity;
 use crate::peer::service::append::AppendStream;
 use crate::peer::service::forward::ForwardStream;
 use crate::peer::service::handlers::{PeerHandlers, ReadIndexStream};
+use crate::peer::state_transfer::StateStream;
 
 /// Serves the peer protocol.
 #[derive(Clone)]
@@ -66,6 +67,7 @@ fn not_started() -> Status {
 #[tonic::async_trait]
 impl Peer for PeerService {
     type AppendStream = AppendStream;
+    type FetchStateStream = StateStream;
     type ForwardStream = ForwardStream;
     type ReadIndexStream = ReadIndexStream;
 
@@ -109,6 +111,14 @@ impl Peer for PeerService {
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotInstalled>, Status> {
         self.follower()?.install_snapshot(request).await
+    }
+
+    /// Answered with a closed gate too: the asker may be the witness that this member waits for.
+    async fn fetch_state(
+        &self,
+        request: Request<pb::FetchStateRequest>,
+    ) -> Result<Response<StateStream>, Status> {
+        self.handlers.get().ok_or_else(not_started)?.fetch_state(&request)
     }
 
     async fn forward(

@@ -23,6 +23,7 @@ use crate::peer::service::append::{self, AppendContext, AppendStream};
 use crate::peer::service::forward::{self, ForwardContext, ForwardStream};
 use crate::peer::service::read_index::ReadIndexHandler;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
+use crate::peer::state_transfer::{StateSender, StateStream};
 use crate::peer::stored_logs::stored_entries;
 use crate::raft::{Raft, raft_stopped};
 use crate::requests::leases::request::LeaseQueue;
@@ -43,6 +44,7 @@ pub(crate) struct PeerHandlers {
     pub(crate) votes: VoteCache,
     pub(crate) leases: LeaseQueue,
     pub(crate) snapshots: SnapshotReceiver,
+    pub(crate) states: StateSender,
     pub(crate) admin: AdminClient,
     pub(crate) responder: Arc<HashResponder>,
     /// Whether this is a first member. Then the cluster may not be formed yet.
@@ -157,6 +159,13 @@ impl PeerHandlers {
             header,
             vote: Some(convert::vote_to_pb(&installed.vote)),
         }))
+    }
+
+    pub(crate) fn fetch_state(
+        &self,
+        request: &Request<pb::FetchStateRequest>,
+    ) -> Result<Response<StateStream>, Status> {
+        self.states.send(&self.headers().of_call(request), request.get_ref()).map(Response::new)
     }
 
     pub(crate) async fn forward(

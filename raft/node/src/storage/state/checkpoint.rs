@@ -149,7 +149,8 @@ pub(crate) struct Checkpoints {
 }
 
 impl Checkpoints {
-    /// Opens the latest complete checkpoint of an earlier run, and removes all others. Blocks.
+    /// Opens the latest complete checkpoint of an earlier run, and removes all others. If the log
+    /// does not lead on from it, it makes one: damage must show before Raft asks for it. Blocks.
     pub(crate) fn open(
         directory: &Path,
         storage: Arc<dyn StateStorage>,
@@ -174,12 +175,19 @@ impl Checkpoints {
         }
 
         complete.sort();
-        let latest = match complete.pop() {
+        let mut latest = match complete.pop() {
             Some((_, path)) => open_checkpoint(&*storage, path)?,
             None => None,
         };
         for (_, path) in complete {
             remove(&path)?;
+        }
+        if !is_usable(latest.as_ref(), &purged) {
+            if let Some((_, outdated)) = latest.take() {
+                remove(outdated.path())?;
+            }
+            let (meta, path) = build(directory, &*storage, None)?;
+            latest = Some((meta, Checkpoint::at(path)));
         }
 
         Ok(Self {
@@ -196,10 +204,7 @@ impl Checkpoints {
     /// has every entry.
     pub(crate) async fn current(&self) -> io::Result<Option<Snapshot>> {
         let latest = self.latest.lock().clone();
-        let index = |id: Option<LogId>| id.map(|id| id.index);
-        let latest_index = latest.as_ref().and_then(|(meta, _)| index(meta.last_log_id));
-        let is_usable = latest_index >= index(*self.purged.borrow());
-        if is_usable {
+        if is_usable(latest.as_ref(), &self.purged) {
             return Ok(latest.map(|(meta, snapshot)| Snapshot { meta, snapshot }));
         }
         self.build().await.map(Some)
@@ -210,7 +215,7 @@ impl Checkpoints {
         self.latest.lock().as_ref().map(|(_, checkpoint)| checkpoint.clone())
     }
 
-    /// Drops the latest checkpoint, after the snapshot of a peer has replaced the state.
+    /// Drops the latest checkpoint, whose files the state no longer has.
     pub(crate) fn discard(&self) {
         if let Some((_, old)) = self.latest.lock().take() {
             old.mark_obsolete();
@@ -229,8 +234,10 @@ impl Checkpoints {
         let _one_at_a_time = self.building.lock().await;
         let directory = self.directory.clone();
         let storage = self.storage.clone();
+        let latest = self.latest().map(|latest| latest.path().to_owned());
         let started = Instant::now();
-        let (meta, path) = run_blocking(move || build(&directory, &*storage)).await?;
+        let (meta, path) =
+            run_blocking(move || build(&directory, &*storage, latest.as_deref())).await?;
         self.metrics.snapshot_build_us.record_elapsed(started);
 
         let checkpoint = self.set_latest(&meta, path);
@@ -257,6 +264,15 @@ impl Checkpoints {
     }
 }
 
+/// Whether the log has every entry after this checkpoint.
+fn is_usable(
+    latest: Option<&(SnapshotMeta, Checkpoint)>,
+    purged: &watch::Receiver<Option<LogId>>,
+) -> bool {
+    let index = |id: Option<LogId>| id.map(|id| id.index);
+    latest.and_then(|(meta, _)| index(meta.last_log_id)) >= index(*purged.borrow())
+}
+
 /// Opens a checkpoint of an earlier run. One that cannot be read is removed: the state itself was
 /// read without errors before, and another checkpoint can be made of it.
 fn open_checkpoint(
@@ -277,7 +293,11 @@ fn open_checkpoint(
     }
 }
 
-fn build(directory: &Path, storage: &dyn StateStorage) -> io::Result<(SnapshotMeta, PathBuf)> {
+fn build(
+    directory: &Path,
+    storage: &dyn StateStorage,
+    latest: Option<&Path>,
+) -> io::Result<(SnapshotMeta, PathBuf)> {
     let partial = directory.join("partial");
     if partial.exists() {
         fs::remove_dir_all(&partial)?;
@@ -285,7 +305,15 @@ fn build(directory: &Path, storage: &dyn StateStorage) -> io::Result<(SnapshotMe
     let meta = decode_applied(&storage.checkpoint(&partial)?)?;
 
     let index = meta.last_log_id.map_or(0, |id| id.index);
-    let path = directory.join(format!("snapshot-{index:020}"));
+    let name = format!("snapshot-{index:020}");
+    let mut path = directory.join(&name);
+    // A discarded checkpoint keeps its name until its last user drops it. The next start removes a
+    // checkpoint with a longer name.
+    let mut number = 1;
+    while path.exists() && latest != Some(&path) {
+        number += 1;
+        path = directory.join(format!("{name}-{number}"));
+    }
     if path.exists() {
         // Nothing was applied since the last one, which may be in use.
         fs::remove_dir_all(&partial)?;

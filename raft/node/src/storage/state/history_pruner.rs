@@ -6,13 +6,13 @@ use parking_lot::Mutex;
 
 use crate::environment::simulation::spawn_thread;
 use crate::environment::state_storage::StateStorage;
-use crate::repair::fence::Fence;
+use crate::storage::state::health::StateHealth;
 
 /// Requests that come while the thread runs share its next pass.
 #[derive(Clone)]
 pub(super) struct HistoryPruner {
     storage: Arc<dyn StateStorage>,
-    fence: Fence,
+    health: StateHealth,
     work: Arc<Mutex<Work>>,
 }
 
@@ -24,8 +24,8 @@ struct Work {
 }
 
 impl HistoryPruner {
-    pub(super) fn new(storage: Arc<dyn StateStorage>, fence: Fence) -> Self {
-        Self { storage, fence, work: Arc::default() }
+    pub(super) fn new(storage: Arc<dyn StateStorage>, health: StateHealth) -> Self {
+        Self { storage, health, work: Arc::default() }
     }
 
     /// Asks for a pass of [`StateStorage::prune_history`].
@@ -47,10 +47,8 @@ impl HistoryPruner {
 
     fn run(&self) {
         while let Some(erase) = self.take_next() {
-            match self.storage.prune_history(erase) {
-                Ok(()) => {}
-                Err(error) if error.is_damage() => self.fence.unreadable(&error),
-                Err(error) => tracing::warn!("deleting expired history: {error}"),
+            if let Err(error) = self.storage.prune_history(erase) {
+                self.health.failed("deleting expired history", &error);
             }
         }
     }

@@ -4,12 +4,13 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use raft_state::history::{ChangePage, History, StoredVersion};
-use raft_state::object_history::HistoryTable;
+use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::{BoxFuture, Cursor, PastRead, PastState, ReadError, WatchError};
 use raft_state::{Keyring, Revision, RevisionKey, Snapshot, WatchCache};
 use tokio::sync::Notify;
 
 use crate::environment::state_storage::StateStorage;
+use crate::storage::state::health::StateHealth;
 
 /// Reads the state. It may outlive the member: then snapshots in memory stay readable, and older
 /// revisions on the disk do not.
@@ -20,27 +21,68 @@ pub(crate) struct StateReader {
     pub(crate) lease_changes: Arc<Notify>,
 }
 
-/// Older revisions on the disk, until the member stops.
-struct ClosableHistory(RwLock<Option<Arc<dyn StateStorage>>>);
+/// Older revisions on the disk, until the member stops, and unless the files are behind.
+struct ClosableHistory {
+    storage: RwLock<Option<Arc<dyn StateStorage>>>,
+    health: StateHealth,
+}
+
+impl ClosableHistory {
+    fn storage(&self) -> Option<Arc<dyn StateStorage>> {
+        self.storage.read().clone()
+    }
+
+    /// Fails if a repair has begun since the files had this generation.
+    fn check_unchanged(&self, generation: u64) -> Result<(), Unreadable> {
+        let was_replaced = self.health.readable_generation()? != generation;
+        if was_replaced {
+            Err(Unreadable("its files were just replaced".to_owned()))
+        } else {
+            Ok(())
+        }
+    }
+}
 
 impl History for ClosableHistory {
     fn versions_at(
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
-    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
-        let storage = self.0.read().clone();
-        Box::pin(async move { storage?.versions_at(later, revision).await })
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
+        Box::pin(async move {
+            let generation = self.health.readable_generation()?;
+            let Some(storage) = self.storage() else { return Ok(None) };
+            let versions = storage.versions_at(later, revision).await?;
+            self.check_unchanged(generation).map(|()| versions)
+        })
     }
 
-    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
-        let storage = self.0.read().clone();
+    fn page(
+        &self,
+        first: RevisionKey,
+        max: usize,
+    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
         Box::pin(async move {
-            match storage {
-                Some(storage) => storage.page(first, max).await,
-                None => ChangePage::default(),
-            }
+            let generation = self.health.readable_generation()?;
+            let Some(storage) = self.storage() else { return Ok(ChangePage::default()) };
+            let page = storage.page(first, max).await?;
+            self.check_unchanged(generation).map(|()| page)
         })
+    }
+}
+
+impl HistoryTable for ClosableHistory {
+    fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
+        let generation = self.health.readable_generation();
+        let Some(storage) = self.storage() else {
+            return read(&mut Unreadable("the member has stopped".to_owned()));
+        };
+        storage.read(
+            &mut |rows| match generation.clone().and_then(|at| self.check_unchanged(at)) {
+                Ok(()) => read(rows),
+                Err(mut unreadable) => read(&mut unreadable),
+            },
+        );
     }
 }
 
@@ -49,9 +91,11 @@ impl StateReader {
     pub(crate) fn new(
         snapshot: Snapshot,
         storage: Arc<dyn StateStorage>,
+        health: StateHealth,
         keyring: Arc<dyn Keyring>,
     ) -> (Arc<Self>, Arc<WatchCache>) {
-        let history = Arc::new(ClosableHistory(RwLock::new(Some(storage.clone()))));
+        let history =
+            Arc::new(ClosableHistory { storage: RwLock::new(Some(storage.clone())), health });
         let watch_cache = WatchCache::new(snapshot, history.clone(), keyring);
         storage.share_entries_with(Arc::downgrade(&watch_cache));
         let reader =
@@ -92,7 +136,7 @@ impl StateReader {
 
     /// The history of objects, until the member stops.
     pub(crate) fn history_table(&self) -> Option<Arc<dyn HistoryTable>> {
-        Some(self.history.0.read().clone()?)
+        self.history.storage().map(|_| self.history.clone() as Arc<dyn HistoryTable>)
     }
 
     /// Wakes the watchers that asked to learn the current revision.
@@ -113,7 +157,7 @@ impl StateReader {
     /// Flushes the state to the disk, so that the next start has fewer entries to apply again.
     /// Blocks.
     pub(crate) fn flush(&self) {
-        let storage = self.history.0.read().clone();
+        let storage = self.history.storage();
         if let Some(Err(error)) = storage.map(|storage| storage.flush()) {
             tracing::warn!("flushing the state to disk: {error}");
         }
@@ -121,6 +165,6 @@ impl StateReader {
 
     /// Releases the disk.
     pub(crate) fn close(&self) {
-        self.history.0.write().take();
+        self.history.storage.write().take();
     }
 }

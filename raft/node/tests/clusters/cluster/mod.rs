@@ -80,6 +80,8 @@ pub struct Cluster {
     pub compaction: Compaction,
     pub autopilot: Autopilot,
     pub scrub: Scrub,
+    /// The feature level of all members.
+    pub level: u32,
     /// By slot; the default for the rest.
     pub timings: Vec<Timing>,
     pub cluster_id: String,
@@ -146,6 +148,7 @@ impl Cluster {
             limits: Limits::default(),
             compaction: Compaction::default(),
             scrub: Scrub::default(),
+            level: raft_node::FEATURE_LEVEL,
             timings: Vec::new(),
             autopilot: Autopilot {
                 fresh: Duration::from_millis(700),
@@ -268,7 +271,7 @@ impl Cluster {
             member_list: Default::default(),
             autopilot: self.autopilot,
             scrub: self.scrub,
-            level: raft_node::FEATURE_LEVEL,
+            level: self.level,
         }
     }
 

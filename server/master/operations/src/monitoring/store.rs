@@ -252,6 +252,16 @@ impl StoreMetrics {
                 &metrics.snapshots_refused,
             ),
             (
+                "trireme_state_damage_found",
+                "Times that damage was found in the state's files",
+                &metrics.state_damage_found,
+            ),
+            (
+                "trireme_state_repairs",
+                "Times that the state's files were replaced after damage",
+                &metrics.state_repairs,
+            ),
+            (
                 "trireme_scrub_bytes",
                 "Bytes on the disk that the scrub found sound",
                 &metrics.scrub_bytes,
@@ -259,7 +269,7 @@ impl StoreMetrics {
             ("trireme_scrub_passes", "Completed passes of the scrub", &metrics.scrub_passes),
             (
                 "trireme_scrub_failures",
-                "Passes of the scrub that found damage or could not read",
+                "Times that the scrub found damage or could not read",
                 &metrics.scrub_failures,
             ),
         ];
@@ -267,7 +277,8 @@ impl StoreMetrics {
             let count = ConstCounter::new(counter.load(Ordering::Relaxed));
             count.encode(encoder.encode_descriptor(name, help, None, MetricType::Counter)?)?;
         }
-        Ok(())
+        let help = "1 while the state's files are damaged, or lack old versions or history";
+        gauge(encoder, "trireme_state_damaged", help, metrics.state_damaged.load(Ordering::Relaxed))
     }
 
     /// The replication lag of each peer, by name, or by id when it is no member.

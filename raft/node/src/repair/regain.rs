@@ -1,0 +1,171 @@
+//! Regaining a state at a start. Raft does not run until this member has one, so it neither votes
+//! nor campaigns, confirms no read and reports no hash meanwhile. It needs no leader for it.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use raft_log::StateStore;
+use tokio::time::{Instant, sleep};
+
+use crate::config::NodeConfig;
+use crate::environment::simulation::run_blocking;
+use crate::node::metrics::increment;
+use crate::peer::connections::Peers;
+use crate::peer::snapshot_transfer::make_empty;
+use crate::peer::state_transfer::Wanted;
+use crate::raft::types::{LogId, position};
+use crate::repair::rebuild::{ASIDE, OpenError};
+use crate::repair::search::search;
+use crate::repair::stateless::Stateless;
+use crate::repair::workspace::Workspace;
+use crate::storage::data_directory::SharedParts;
+use crate::storage::state::applied::decode_applied;
+
+/// The pause between two searches. The others may be waiting for this member's vote.
+const ASK_EVERY: Duration = Duration::from_millis(500);
+/// Interval between log messages that this member still waits.
+const REMIND_EVERY: Duration = Duration::from_secs(60);
+
+/// Ends with a data directory that opens, or with the reason to fence it.
+pub(crate) async fn regain(
+    config: &Arc<NodeConfig>,
+    shared: &SharedParts,
+    stateless: Stateless,
+    peers: &Peers,
+) -> Result<(), OpenError> {
+    tracing::error!("this member's disk is damaged: {}", stateless.why);
+    increment(&shared.metrics.state_damage_found);
+    shared.hooks.lacks_data.send_replace(Some(stateless.why.clone()));
+    shared.removed_ids.set(stateless.metadata.retired());
+    shared.revocations.set(&stateless.metadata);
+    shared
+        .revocations
+        .learn(stateless.membership.nodes().map(|(id, address)| (*id, &*address.name)));
+
+    let regain = Regain { config, shared, stateless, workspace: Workspace::of(config) };
+    let source = regain.run(peers).await;
+    regain.workspace.clear().await?;
+    tracing::warn!("the state is repaired, from {}", source?);
+    increment(&shared.metrics.state_repairs);
+    shared.hooks.lacks_data.send_replace(None);
+    Ok(())
+}
+
+struct Regain<'a> {
+    config: &'a Arc<NodeConfig>,
+    shared: &'a SharedParts,
+    stateless: Stateless,
+    workspace: Workspace,
+}
+
+impl Regain<'_> {
+    /// Returns the source of the new state.
+    async fn run(&self, peers: &Peers) -> Result<&'static str, OpenError> {
+        let Stateless { why, membership, entries_min, .. } = &self.stateless;
+        if *entries_min == 0 {
+            self.use_empty_state().await?;
+            return Ok("the log");
+        }
+
+        let wanted = Wanted { entries_min: *entries_min, accepts_loss: true };
+        let mut may_salvage = self.shared.hooks.environment.is_none();
+        let mut reminded: Option<Instant> = None;
+        loop {
+            let answers = match search(peers, membership, wanted, &self.workspace).await {
+                Ok(fetched) => {
+                    match self.use_checkpoint(fetched.last_log_id).await {
+                        Ok(()) => return Ok("another member"),
+                        Err(error) => tracing::error!("a member's state is refused: {error}"),
+                    }
+                    sleep(ASK_EVERY).await;
+                    continue;
+                }
+                Err(answers) => answers,
+            };
+            if answers.is_id_refused() && !answers.is_alone() {
+                return Err(OpenError::Fenced(why.clone()));
+            }
+
+            let mut obstacle = answers.to_string();
+            if may_salvage {
+                match self.use_salvage().await {
+                    Ok(()) => return Ok("its own readable data"),
+                    Err(error) => {
+                        // Room may come; damage stays.
+                        may_salvage = error.kind() == io::ErrorKind::StorageFull;
+                        obstacle = format!("{obstacle}; its own data: {error}");
+                    }
+                }
+            }
+            if answers.is_alone() && !may_salvage {
+                return Err(OpenError::Fenced(why.clone()));
+            }
+            if reminded.is_none_or(|at| at.elapsed() > REMIND_EVERY) {
+                tracing::error!(
+                    "this member waits for a state: {obstacle}. If no master has a sound one, restore a backup"
+                );
+                reminded = Some(Instant::now());
+            }
+            sleep(ASK_EVERY).await;
+        }
+    }
+
+    async fn use_empty_state(&self) -> io::Result<()> {
+        if let Some(environment) = &self.shared.hooks.environment {
+            self.remove_snapshots().await?;
+            return Ok(environment.replace_state(None, self.config.keyring.clone())?);
+        }
+        self.workspace.prepare(Some(0)).await?;
+        let path = self.workspace.checkpoint();
+        run_blocking(move || Ok(StateStore::write_empty(&path)?)).await?;
+        self.use_checkpoint(None).await
+    }
+
+    async fn use_salvage(&self) -> io::Result<()> {
+        self.workspace.prepare(None).await?;
+        let config = self.config.clone();
+        let path = self.workspace.checkpoint();
+        let salvaged = run_blocking(move || {
+            StateStore::salvage_closed(
+                &config.data_dir.join("state"),
+                config.keyring.clone(),
+                &path,
+            )?;
+            decode_applied(&StateStore::inspect(&path)?)
+        });
+        let last = salvaged.await?.last_log_id;
+        if position(last).entries < self.stateless.entries_min {
+            return Err(io::Error::other("they are older than its log"));
+        }
+        self.use_checkpoint(last).await
+    }
+
+    /// Makes the checkpoint in the workspace, which ends with this entry, the state.
+    async fn use_checkpoint(&self, last: Option<LogId>) -> io::Result<()> {
+        if let Some(last) = last {
+            self.stateless.prepare_for(last).await?;
+        }
+        self.remove_snapshots().await?;
+
+        let config = self.config.clone();
+        let environment = self.shared.hooks.environment.clone();
+        let path = self.workspace.checkpoint();
+        run_blocking(move || {
+            let keyring = config.keyring.clone();
+            let root = config.data_dir.join("state");
+            let aside = config.data_dir.join(ASIDE).join("state");
+            Ok(match environment {
+                Some(environment) => environment.replace_state(Some(&path), keyring),
+                None => StateStore::replace_closed(&root, &path, keyring, &aside),
+            }?)
+        })
+        .await
+    }
+
+    /// Checkpoints share their files with the damaged state.
+    async fn remove_snapshots(&self) -> io::Result<()> {
+        let directory = self.config.data_dir.join("snapshots");
+        run_blocking(move || make_empty(&directory)).await
+    }
+}
