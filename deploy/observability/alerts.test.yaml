@@ -127,6 +127,8 @@ tests:
       - {series: 'trireme_raft_replication_lag_entries{instance="m1", peer="m3"}', values: '20000x40'}
       - {series: 'trireme_scrub_failures_total{instance="m3"}', values: '0x20 1x20'}
       - {series: 'trireme_raft_snapshots_refused_total{instance="m2"}', values: '0x20 1x20'}
+      - {series: 'trireme_state_damage_found_total{instance="m4"}', values: '1x40'}
+      - {series: 'process_start_time_seconds{instance="m4"}', values: '0x40'}
       - {series: 'trireme_raft_fsync_seconds_bucket{instance="m3", le="0.25"}', values: '0x40'}
       - {series: 'trireme_raft_fsync_seconds_bucket{instance="m3", le="0.5"}', values: '0+60x40'}
       - {series: 'trireme_raft_fsync_seconds_bucket{instance="m3", le="+Inf"}', values: '0+60x40'}
@@ -184,6 +186,8 @@ tests:
             exp_annotations: {summary: 'Damage on a disk, found at m3', runbook: 'docs/operate/alerts.md#triremedamage'}
           - exp_labels: {severity: critical, instance: m2}
             exp_annotations: {summary: 'Damage on a disk, found at m2', runbook: 'docs/operate/alerts.md#triremedamage'}
+          - exp_labels: {severity: critical, instance: m4}
+            exp_annotations: {summary: 'Damage on a disk, found at m4', runbook: 'docs/operate/alerts.md#triremedamage'}
       - eval_time: 35m
         alertname: TriremeSlowDisk
         exp_alerts:

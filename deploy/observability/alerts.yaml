@@ -66,7 +66,12 @@ groups:
           summary: '{{ $labels.peer }} lacks {{ $value | humanize }} entries of the log'
           runbook: docs/operate/alerts.md#triremereplicationlag
       - alert: TriremeDamage
-        expr: increase(trireme_scrub_failures_total[1h]) > 0 or increase(trireme_raft_snapshots_refused_total[1h]) > 0
+        # Damage that a start finds is counted before the first scrape, so that counter shows no increase.
+        expr: >-
+          increase(trireme_scrub_failures_total[1h]) > 0 or increase(trireme_raft_snapshots_refused_total[1h]) > 0
+          or increase(trireme_state_damage_found_total[1h]) > 0
+          or (trireme_state_damage_found_total > 0 and on (instance) time() - process_start_time_seconds < 3600)
+          or trireme_state_damaged > 0
         labels: {severity: critical}
         annotations:
           summary: Damage on a disk, found at {{ $labels.instance }}

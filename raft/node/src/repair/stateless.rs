@@ -2,12 +2,12 @@
 //! identity are sound. It has forgotten no promise, so it keeps its id.
 
 use std::io;
-use std::path::Path;
 
 use planted_bugs::planted;
 use raft_log::{DataDirectory, Identity, Standing};
 use raft_state::ClusterMetadata;
 
+use crate::config::NodeConfig;
 use crate::members::recover::latest_membership;
 use crate::raft::types::{LogId, StoredMembership, Vote, position};
 use crate::storage::log::disk::LogDisk;
@@ -32,13 +32,15 @@ pub(crate) struct Stateless {
 }
 
 impl Stateless {
-    /// `None` if the member has no vote, id or standing, and so must be fenced. Blocks.
+    /// `None` if the member must be fenced. That is decided here, because a new state would hide a
+    /// deleted log, or one that went back in time, from the membership check. Blocks.
     pub(crate) fn of(
-        directory: &Path,
+        config: &NodeConfig,
         lock: Option<DataDirectory>,
         log: LogDisk,
         why: &str,
     ) -> io::Result<Option<Self>> {
+        let directory = &config.data_dir;
         let (Some(identity), Some(standing)) =
             (Identity::read(directory)?, Standing::read(directory)?)
         else {
@@ -50,6 +52,9 @@ impl Stateless {
 
         let applied = decode_applied(&standing.applied)?;
         let (purged, last) = log.range();
+        if position(last.max(applied.last_log_id)).lacks(config.member_list.stored) {
+            return Ok(None);
+        }
         let [purged, last, applied_entries] =
             [purged, last, applied.last_log_id].map(|id| position(id).entries);
         // Beyond the end of the log, a snapshot stood for the entries.

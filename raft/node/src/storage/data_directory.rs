@@ -152,7 +152,7 @@ pub(crate) async fn open(
             Err(error) if raft_log::Error::is_damage_in(&error) => {
                 drop((database, held));
                 let why = error.to_string();
-                return Err(match Stateless::of(&directory, lock, disk, &why)? {
+                return Err(match Stateless::of(&config, lock, disk, &why)? {
                     Some(stateless) => OpenError::Stateless(Box::new(stateless)),
                     None => OpenError::Fenced(why),
                 });

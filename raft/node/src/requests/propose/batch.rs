@@ -9,6 +9,7 @@ use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::ClientWriteError;
 use openraft::impls::ProgressResponder;
+use raft_state::Feature;
 use raft_trace::Span;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -18,6 +19,7 @@ use crate::node::metrics::{Metrics, increment};
 use crate::peer::connections::Peers;
 use crate::raft::Raft;
 use crate::raft::types::{Commands, RaftMetrics, TypeConfig, is_quorum};
+use crate::requests::propose::lowering::lower;
 use crate::requests::propose::manager_window::ManagerWindow;
 use crate::requests::propose::pacing::{BatchPacing, longest_interval};
 use crate::requests::propose::window::{Slot, Window};
@@ -199,11 +201,16 @@ impl GroupCommit {
 
     /// Hands an entry to Raft, and leaves a task that reports its result.
     async fn append(&mut self, batch: Batch, mut slot: Slot) -> Result<(), RaftStopped> {
-        let Batch { proposals, bytes, round_trip } = batch;
+        let Batch { mut proposals, bytes, round_trip } = batch;
         let count = proposals.len();
         debug_assert!(count > 0, "an entry without proposals is only a sync");
         self.window.shrink(&mut slot, bytes, round_trip);
 
+        if !self.peers.headers.levels.allow(Feature::REQUEST_POSITIONS) {
+            for proposal in &mut proposals {
+                proposal.encoded = lower(&proposal.encoded);
+            }
+        }
         let payload = payload::join(proposals.iter().map(|proposal| &proposal.encoded));
         if payload::is_compressed(&payload) {
             increment(&self.metrics.compressed_entries);

@@ -1,0 +1,57 @@
+//! Lowering: the leader keeps commands out of the log that the release before cannot read, while the
+//! cluster is at its feature level. A proposer may not have heard yet that the level has fallen.
+
+use bytes::Bytes;
+use raft_log::codec;
+use raft_state::{Command, SequencedCommand};
+
+/// A proposal with only such commands as the release before has.
+pub(super) fn lower(encoded: &Bytes) -> Bytes {
+    let Ok(mut commands) = codec::decode::<Vec<SequencedCommand>>("a proposal", encoded) else {
+        return encoded.clone();
+    };
+    let mut is_changed = false;
+    for sequenced in &mut commands {
+        is_changed |= lower_command(&mut sequenced.command);
+    }
+    if is_changed { codec::encode(&commands).into() } else { encoded.clone() }
+}
+
+/// Returns whether it has changed the command.
+fn lower_command(command: &mut Command) -> bool {
+    match command {
+        Command::Attributed(_, inner) | Command::Conditional(_, inner) => lower_command(inner),
+        Command::IdentifiedSince(id, _, note, inner) => {
+            *command = Command::Identified(*id, note.clone(), inner.clone());
+            true
+        }
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_state::{Attribution, RequestId, RequestPosition};
+
+    use super::*;
+    use crate::storage::state::proposal::{ProposalIds, encode};
+
+    #[test]
+    fn a_request_loses_its_position_and_nothing_else() {
+        let id = RequestId { user: 1, key: [2; 16], content: Default::default() };
+        let write = || Box::new(Command::Compact { revision: 9 });
+        let proposal = |command| {
+            let by = Attribution { time_ms: 5, authors: Vec::new(), is_heartbeat: false };
+            let commands = [Command::AllocateMemberId, Command::Attributed(by, Box::new(command))];
+            encode(ProposalIds { boot: 7, first: 3, low_water: 2 }, &commands)
+        };
+        let new = proposal(Command::IdentifiedSince(
+            id,
+            RequestPosition::default(),
+            "n".to_owned(),
+            write(),
+        ));
+        let old = proposal(Command::Identified(id, "n".to_owned(), write()));
+        assert_eq!([lower(&new), lower(&old)], [old.clone(), old]);
+    }
+}
