@@ -48,8 +48,8 @@ pub enum Command {
     },
     /// End a lease and delete the keys attached to it.
     LeaseRevoke { id: i64 },
-    /// A new leader times the leases from here on, and gives each its full TTL again. Expiries of
-    /// earlier lease epochs are void.
+    /// A new leader times the leases from here on. Each keeps its remaining time if a quorum has
+    /// the deadlines, and gets its full TTL otherwise. Expiries of earlier lease epochs are void.
     OpenLeaseEpoch {
         /// Boot id of the leader.
         holder: u64,

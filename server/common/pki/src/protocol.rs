@@ -26,7 +26,8 @@ pub struct CaStatus {
     pub ca_pem: String,
     /// The subject of the one that signs; `None` on a master without its key.
     pub signer: Option<String>,
-    /// Whether a rotation has ever begun. Until then a node's `ca.crt` is its administrator's.
+    /// Whether a rotation has ever begun. Only then does an agent replace its node's `ca.crt` with
+    /// `ca_pem`. Before, it keeps the file that the administrator has installed.
     pub is_rotated: bool,
     /// The issuers of the certificates of the master's ports.
     pub port_issuers: Vec<String>,

@@ -8,9 +8,11 @@
 //! 4. The leader and the followers append the entry in parallel. Each counts for the quorum only
 //!    once its own disk has synced it (`storage/log/writer_thread.rs`).
 //! 5. **The write is durable when a quorum has synced the entry.** The leader then commits it.
-//! 6. Each member applies it (`storage/state/machine.rs`). The member that took the proposal finds it by
-//!    its ids, and answers the client. The state is not synced for that, because a restart replays
-//!    the log.
+//! 6. Each member applies it (`storage/state/machine.rs`). The member that took the proposal finds
+//!    it by its ids, and answers the client. The state is not synced for that, because a restart
+//!    replays the log.
+//!
+//! `docs/internals/write-waits.md` lists the waits that a write can meet before the log.
 
 use std::sync::Arc;
 
