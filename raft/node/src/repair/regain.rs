@@ -46,7 +46,8 @@ pub(crate) async fn regain(
     let regain = Regain { config, shared, stateless, workspace: Workspace::of(config) };
     let source = regain.run(peers).await;
     regain.workspace.clear().await?;
-    tracing::warn!("the state is repaired, from {}", source?);
+    let source = source?;
+    tracing::warn!("the state is repaired, from {source}");
     increment(&shared.metrics.state_repairs);
     shared.hooks.lacks_data.send_replace(None);
     Ok(())

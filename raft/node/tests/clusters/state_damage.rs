@@ -82,7 +82,8 @@ impl Filled {
         }
         put(&node, "old", Vec::new()).await;
         if log == Log::Purged {
-            cluster.fill(leader, "s").await;
+            let is_purged = || cluster.running().all(|node| node.raft_status().purged_index > 0);
+            wait_for("the purge", || is_purged().then_some(())).await;
         }
 
         // A restart flushes the state, and empties the cache of recent events.
