@@ -14,7 +14,10 @@ use serde_json::{Value, json};
 const TIMEOUT: Duration = Duration::from_secs(40);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// A browser with one page; it is killed when this is dropped.
+/// A tab that is open, and not the one that is driven.
+pub struct Tab(String);
+
+/// A browser, of which one tab is driven; it is killed when this is dropped.
 pub struct Browser {
     child: Child,
     commands: File,
@@ -63,17 +66,59 @@ impl Browser {
         let (session, next, errors) = (String::new(), 0, Vec::new());
         let mut browser =
             Self { child, commands, answers, session, next, errors, _profile: profile };
-        let target = browser.call("Target.createTarget", &json!({"url": "about:blank"}))?;
+        browser.open_tab()?;
+        browser.resize(width, height)?;
+        Ok(browser)
+    }
+
+    /// Opens an empty tab and drives it. Returns the tab before, which stays visible and so runs at
+    /// full speed.
+    ///
+    /// # Errors
+    /// When the browser does not answer.
+    pub fn open_tab(&mut self) -> Result<Tab> {
+        let before = Tab(std::mem::take(&mut self.session));
+        let window = json!({"url": "about:blank", "newWindow": true});
+        let target = self.call("Target.createTarget", &window)?;
         let attach = json!({"targetId": target["targetId"], "flatten": true});
-        let session = browser.call("Target.attachToTarget", &attach)?;
-        browser.session = session["sessionId"].as_str().context("a session")?.to_owned();
+        let session = self.call("Target.attachToTarget", &attach)?;
+        session["sessionId"].as_str().context("a session")?.clone_into(&mut self.session);
         for domain in ["Page", "Runtime", "Log"] {
-            browser.call(&format!("{domain}.enable"), &json!({}))?;
+            self.call(&format!("{domain}.enable"), &json!({}))?;
         }
+        Ok(before)
+    }
+
+    /// Closes the tab, and drives another.
+    ///
+    /// # Errors
+    /// When the browser does not answer.
+    pub fn close_tab(&mut self, next: Tab) -> Result<()> {
+        let info = self.call("Target.getTargetInfo", &json!({}))?;
+        self.session.clear();
+        self.call("Target.closeTarget", &json!({"targetId": info["targetInfo"]["targetId"]}))?;
+        self.session = next.0;
+        self.call("Page.bringToFront", &json!({})).map(drop)
+    }
+
+    /// Sets the size of the tab.
+    ///
+    /// # Errors
+    /// When the browser does not answer.
+    pub fn resize(&mut self, width: u32, height: u32) -> Result<()> {
         let size =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": false});
-        browser.call("Emulation.setDeviceMetricsOverride", &size)?;
-        Ok(browser)
+        self.call("Emulation.setDeviceMetricsOverride", &size).map(drop)
+    }
+
+    /// Loads the page again, and waits until the old one is gone.
+    ///
+    /// # Errors
+    /// When it does not load.
+    pub fn reload(&mut self) -> Result<()> {
+        self.value("window.isOld = true")?;
+        self.call("Page.reload", &json!({}))?;
+        self.wait_for("!window.isOld")
     }
 
     fn call(&mut self, method: &str, params: &Value) -> Result<Value> {
@@ -188,6 +233,7 @@ impl Browser {
             "Enter" => 13,
             "Tab" => 9,
             "Escape" => 27,
+            "ArrowDown" => 40,
             _ => 0,
         };
         let down =

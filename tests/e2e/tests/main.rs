@@ -50,6 +50,8 @@ mod observe;
 mod outages;
 #[path = "operations/page.rs"]
 mod page;
+#[path = "operations/page_limits.rs"]
+mod page_limits;
 #[path = "operations/pod_security.rs"]
 mod pod_security;
 #[path = "store/recipes.rs"]

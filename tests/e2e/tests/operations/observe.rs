@@ -221,10 +221,11 @@ async fn any_member_reports_the_whole_cluster_through_a_failover() {
         let seen = see(survivor).await;
         let members = seen["members"].as_array().expect("members");
         let leads = members.iter().filter(|member| member["report"]["leads"] == true).count();
-        if members[dead]["report"].is_null() && leads == 1 {
+        let periods = seen["periods"].as_array().expect("periods");
+        let has_failover = periods.last().is_some_and(|last| last["leader"] != dead + 1);
+        if members[dead]["report"].is_null() && leads == 1 && has_failover {
             assert!(members[dead]["error"].is_string(), "{seen}");
-            let changes = members[survivor]["history"]["changes"].as_array().expect("changes");
-            assert!(changes.len() >= 2, "the failover is in the history: {changes:?}");
+            assert!(periods.len() >= 2, "the failover is in the history: {periods:?}");
             return;
         }
         assert!(begun.elapsed() < Duration::from_secs(120), "{seen}");

@@ -40,7 +40,7 @@ impl Drop for Proxy {
     }
 }
 
-fn save_screenshot(page: &mut Browser, name: &str) -> Result<()> {
+pub(crate) fn save_screenshot(page: &mut Browser, name: &str) -> Result<()> {
     match std::env::var_os("TRIREME_SCREENSHOTS") {
         Some(directory) => page.screenshot(&PathBuf::from(directory).join(format!("{name}.png"))),
         None => Ok(()),
@@ -80,7 +80,10 @@ fn check_pages(program: &str, cluster: &Cluster, leader: usize) -> Result<()> {
     one_pod(&mut page, cluster)?;
     refused_pods(&mut page, cluster)?;
     timeline(&mut page, cluster, &proxy.address)?;
-    assert_eq!(&page.errors()[before..], &[] as &[String]);
+    // The page learns by a 404 that the pod is deleted.
+    let is_expected = |error: &&String| error.contains("404") && error.contains("/pods/huge");
+    let errors = page.errors()[before..].iter().filter(|error| !is_expected(error));
+    assert_eq!(Vec::from_iter(errors), [""; 0]);
     by_token(&mut page, cluster)
 }
 
@@ -88,21 +91,13 @@ fn check_pages(program: &str, cluster: &Cluster, leader: usize) -> Result<()> {
 fn by_token(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     let token = cluster.kubectl(&["create", "token", "default"])?;
     let token = String::from_utf8(token.stdout)?;
-    let try_token = |page: &mut Browser, token: &str| {
-        let token = serde_json::Value::from(token.trim());
-        // The button is disabled until the page's script has loaded.
-        page.wait_for("document.querySelector('#signin button')?.disabled === false")?;
-        page.value(&format!(
-            "document.getElementById('token').value = {token}; document.querySelector('#signin button').click()"
-        ))
-    };
     page.ignore_certificate_errors()?;
     page.open(&format!("https://{}/ui/", cluster.api(0)))?;
     page.wait_for_text(&["those it knows", "Token"])?;
     save_screenshot(page, "sign-in")?;
-    try_token(page, "rubbish")?;
+    sign_in(page, "rubbish")?;
     page.wait_for_text(&["does not know this token"])?;
-    try_token(page, &token)?;
+    sign_in(page, &token)?;
     page.wait_for_text(&[
         "system:serviceaccount:default:default",
         "You may not see this",
@@ -119,15 +114,25 @@ fn by_token(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn enter(page: &mut Browser, id: &str, text: &str) -> Result<()> {
-    page.wait_for(&format!("document.getElementById('{id}') !== null"))?;
+pub(crate) fn sign_in(page: &mut Browser, token: &str) -> Result<()> {
+    let token = serde_json::Value::from(token.trim());
+    // The button is disabled until the page's script has loaded.
+    page.wait_for("document.querySelector('#signin button')?.disabled === false")?;
     page.value(&format!(
-        "Object.assign(document.getElementById('{id}'), {{value: '{text}'}}).dispatchEvent(new Event('change'))"
+        "document.getElementById('token').value = {token}; document.querySelector('#signin button').click()"
     ))
     .map(drop)
 }
 
-fn click(page: &mut Browser, selector: &str) -> Result<()> {
+pub(crate) fn enter(page: &mut Browser, id: &str, text: &str) -> Result<()> {
+    page.wait_for(&format!("document.getElementById('{id}') !== null"))?;
+    page.value(&format!(
+        "Object.assign(document.getElementById('{id}'), {{value: '{text}'}}).dispatchEvent(new Event('change', {{bubbles: true}}))"
+    ))
+    .map(drop)
+}
+
+pub(crate) fn click(page: &mut Browser, selector: &str) -> Result<()> {
     page.wait_for(&format!(
         "[...document.querySelectorAll('{selector}')].some((it) => !it.click())"
     ))
@@ -154,7 +159,7 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     enter(page, "namespace", "shop")?;
     page.wait_for_text(&["Nothing is failing", "Not checked: masters, nodes"])?;
     assert!(!page.text()?.contains("not allowed"));
-    page.value("location.hash = '#/pods'")?;
+    click(page, "nav a[href*=pods]")?;
     page.wait_for_text(&["web-", "Running"])?;
     click(page, "tr[data-href]")?;
     page.wait_for("document.querySelector('.log')?.textContent.includes('simulated node')")?;
@@ -163,9 +168,14 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     click(page, ".facts a[href*=deployments]")?;
     page.wait_for_text(&["Deployment in shop"])?;
 
-    page.value("location.hash = '#/o/core/v1/secrets/shop/key'")?;
-    page.wait_for_text(&["password", "(hidden)"])?;
+    page.value(
+        "performance.clearResourceTimings(); location.hash = '#/o/core/v1/secrets/shop/key'",
+    )?;
+    page.wait_for_text(&["Secret in shop", "The values are hidden"])?;
     assert!(!page.text()?.contains("c3dvcmRmaXNo"));
+    let asked = "performance.getEntriesByType('resource').map((it) => it.name).filter((it) => it.includes('/secrets/'))";
+    page.wait_for(&format!("{asked}.length > 1"))?;
+    assert_eq!(page.value(&format!("{asked}.every((it) => it.endsWith('=Metadata'))"))?, true);
     click(page, "#reveal")?;
     page.wait_for_text(&["c3dvcmRmaXNo"])?;
 
@@ -181,7 +191,7 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
         }
         anyhow::Ok(())
     })?;
-    page.value("location.hash = '#/history'")?;
+    click(page, "nav a[href*=history]")?;
     page.wait_for_text(&["History of shop", "configmaps/later-", "Earlier"])?;
     assert!(!page.text()?.contains("jane"));
     click(page, "#earlier")?;
@@ -189,6 +199,7 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     enter(page, "user", "jane")?;
     page.wait_for_text(&["jane", "The history begins"])?;
     assert_eq!(page.value("document.querySelectorAll('.timeline > li').length")?, 1);
+    assert!(page.text()?.contains("the verb “history”"));
     Ok(())
 }
 
@@ -268,8 +279,7 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
         page.press(key)?;
     }
     page.wait_for("document.querySelectorAll('tr[data-href]').length === 1")?;
-    page.press("Escape")?;
-    page.press("j")?;
+    page.press("Enter")?;
     page.press("Enter")?;
     page.wait_for_text(&[
         "What the scheduler said",
@@ -279,11 +289,11 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
         "cpu: \"999\"",
     ])?;
     save_screenshot(page, "pod")?;
-    // The highlight disappears with the next event, which may follow at once.
+    // The highlight lasts only a moment.
     page.value(
         "window.marked = false; new MutationObserver(() => { \
          window.marked ||= [...document.querySelectorAll('.yaml .changed')].some((line) => line.innerText.includes('seen')) \
-         }).observe(document.getElementById('main'), { childList: true, subtree: true }); 0",
+         }).observe(document.getElementById('main'), { attributes: true, childList: true, subtree: true }); 0",
     )?;
     assert!(cluster.kubectl(&["label", "pod/huge", "seen=yes"])?.status.success());
     page.wait_for("window.marked")?;
@@ -292,7 +302,7 @@ fn one_pod(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     );
     page.wait_for_text(&["deleted"])?;
     page.press("u")?;
-    page.wait_for("location.hash === '#/pods'")
+    page.wait_for("location.hash === '#/pods?namespace=&filter=huge'")
 }
 
 /// Workloads whose pods admission refuses are failing, with the reason.
@@ -329,7 +339,7 @@ fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> 
     kubectl("create secret generic login --from-literal=password=a")?;
     kubectl("create deployment web --image=nginx:1.27 --replicas=0")?;
     kubectl("create configmap settings --from-literal=currency=EUR")?;
-    page.open(&format!("{address}#/history/shop"))?;
+    page.open(&format!("{address}#/history?namespace=shop"))?;
     page.wait_for_text(&["History of shop", "configmaps/settings"])?;
     kubectl("set image deployment/web nginx=nginx:1.28")?;
     kubectl(r#"patch secret login -p {"data":{"password":"c3dvcmRmaXNo"}}"#)?;
@@ -339,8 +349,9 @@ fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> 
     page.wait_for_text(&[
         "nginx:1.27",
         "nginx:1.28",
-        "hidden and changed",
-        "currency: USD",
+        "+ data.password: (hidden)",
+        "+ metadata.annotations.copy: (hidden)",
+        "+ data.currency: \"USD\"",
         "deleted",
     ])?;
     save_screenshot(page, "timeline")?;
@@ -355,7 +366,11 @@ fn timeline(page: &mut Browser, cluster: &Cluster, address: &str) -> Result<()> 
     )?;
     page.wait_for_text(&["History of configmaps/settings in shop", "<img/src=x><b>bold</b>"])?;
     let shape = "[...document.querySelectorAll('.timeline > li')].map((row) => [...row.querySelectorAll('.diff *')].map((it) => it.className))";
-    assert_eq!(page.value(shape)?, serde_json::json!([["", "old", "new"], ["", "old", "new"], []]));
+    assert_eq!(page.value(shape)?, serde_json::json!([["old", "new"], ["old", "new"], []]));
+
+    enter(page, "user", "nobody")?;
+    page.wait_for_text(&["No change matches."])?;
+    assert!(!page.text()?.contains("the verb"));
     Ok(())
 }
 

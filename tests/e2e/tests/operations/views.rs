@@ -2,23 +2,28 @@
 //! `trireme cluster status`.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 use serde_json::Value;
 use tests_e2e::Cluster;
 use tests_e2e::browser::{self, Browser};
 use tests_e2e::cluster::binary;
 
-use crate::page::Proxy;
+use crate::page::{Proxy, save_screenshot};
 
 /// Longer than any election, on a busy machine.
 const LIMIT: Duration = Duration::from_secs(60);
 const HEALTH: &str = "document.getElementById('health').innerText.trim()";
-/// The latest row of the page's list of leaders.
-const LATEST_OUTAGE: &str = "[...document.querySelectorAll('section')].find((it) => it.innerText.startsWith('Leaders'))\
-    .querySelector('tbody tr').cells[4].innerText";
+/// The rows of the page's list of leaders: since when, and the outage before.
+const LEADERS: &str = "[...document.querySelectorAll('[data-key^=Leaders] tbody tr')]\
+    .map((row) => [Date.parse(row.querySelector('time').dateTime), row.cells[4].innerText])";
+/// A kill follows the last heartbeat by 80 ms, and a member notes a contact within 50 ms. The rest
+/// is for a busy machine.
+const OUTAGE_MARGIN: Duration = Duration::from_secs(2);
+/// Much longer than the election that ends it.
+const LONG_OUTAGE: Duration = Duration::from_secs(6);
 
 /// All three views, through one master.
 struct Views<'a> {
@@ -67,7 +72,7 @@ impl<'a> Views<'a> {
                 format!("leader {}", name(index)),
                 format!("\"leader\": {}", index + 1),
             ),
-            None => ("no leader".into(), "no leader".into(), "\"leader\": 0".into()),
+            None => ("no quorum".into(), "no leader".into(), "\"leader\": 0".into()),
         };
         self.page.wait_for_text(&[&on_page, &count])?;
         let top = self.wait_for_output("top --once", &[&in_top, &count])?;
@@ -83,11 +88,44 @@ impl<'a> Views<'a> {
         Ok(serde_json::from_str(&status)?)
     }
 
-    /// The page's latest time without a leader; 0 if no member has missed one.
-    fn outage(&mut self) -> Result<Duration> {
-        let text = self.page.value(LATEST_OUTAGE)?;
-        let text = text.as_str().context("a cell")?;
-        Ok(Duration::from_millis(text.strip_suffix(" ms").map_or(Ok(0), str::parse)?))
+    /// Waits until the page lists a leader since a moment, and returns the outage before the first.
+    fn outage_after(&mut self, moment: SystemTime) -> Result<Duration> {
+        let moment_ms = moment.duration_since(UNIX_EPOCH)?.as_millis();
+        let row = format!("{LEADERS}.findLast(([since]) => since >= {moment_ms})");
+        self.page.wait_for(&format!("Boolean(window.row = {row})"))?;
+        let text = self.page.value("window.row[1]")?;
+        let text = text.as_str().context("a cell")?.trim_start_matches("at most ");
+        Ok(match text.split_once(' ') {
+            Some((number, "ms")) => Duration::from_millis(number.parse()?),
+            Some((number, "s")) => Duration::from_secs(number.parse()?),
+            _ => bail!("no duration: {text}"),
+        })
+    }
+
+    /// Kills the other masters, and starts them when the page has said what is wrong.
+    fn lose_the_quorum(&mut self) -> Result<()> {
+        let others = Vec::from_iter((0..3).filter(|index| *index != self.master).map(name));
+        let before = Instant::now();
+        others.iter().try_for_each(|other| self.cluster.kill(other))?;
+        let killed = Instant::now();
+        let status = self.expect(None, 1)?;
+        let next_step = status["nextStep"].as_str().context("a next step")?;
+        self.page.wait_for_text(&["No quorum", "1 of 3 voters run", next_step])?;
+        save_screenshot(&mut self.page, "no-quorum")?;
+
+        self.page.value("location.hash = '#/o/core/v1/namespaces/-/default'")?;
+        self.page.wait_for_text(&["Incomplete", "no quorum"])?;
+        std::thread::sleep(LONG_OUTAGE.saturating_sub(killed.elapsed()));
+        let (at_least, started) = (killed.elapsed(), SystemTime::now());
+        others.iter().try_for_each(|other| self.cluster.start(other))?;
+        self.page.wait_for_text(&["name: default"])?;
+
+        self.page.value("location.hash = '#/cluster'")?;
+        self.page.wait_for_text(&["3 of 3 members answer"])?;
+        let shown = self.outage_after(started)?;
+        let range = at_least.saturating_sub(OUTAGE_MARGIN)..before.elapsed() + OUTAGE_MARGIN;
+        ensure!(range.contains(&shown), "{shown:?} is not in {range:?}");
+        Ok(())
     }
 }
 
@@ -121,13 +159,13 @@ fn all_views_show_kills_a_pause_and_a_lost_quorum_as_they_happened() -> Result<(
     cluster.start(&name(first))?;
     views = Views::through(&cluster, program, first)?;
     views.expect(Some(second), 3)?;
-    let killed = Instant::now();
+    let killed = SystemTime::now();
     cluster.kill(&name(second))?;
     let third = leader()?;
-    let took = killed.elapsed();
+    let took = killed.elapsed()?;
     views.expect(Some(third), 2)?;
-    let shown = views.outage()?;
-    ensure!(shown <= took + Duration::from_millis(1), "{shown:?} of {took:?}");
+    let shown = views.outage_after(killed)?;
+    ensure!(shown <= took + OUTAGE_MARGIN, "{shown:?} of {took:?}");
     cluster.start(&name(second))?;
     views.expect(Some(leader()?), 3)?;
 
@@ -144,8 +182,5 @@ fn all_views_show_kills_a_pause_and_a_lost_quorum_as_they_happened() -> Result<(
     views.page.wait_for_text(&["3 of 3 members answer", " leads"])?;
     views.page.wait_for("document.querySelector('.stale') === null")?;
 
-    for other in (0..3).filter(|index| *index != first) {
-        cluster.kill(&name(other))?;
-    }
-    views.expect(None, 1).map(drop)
+    views.lose_the_quorum()
 }
