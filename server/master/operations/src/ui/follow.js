@@ -182,13 +182,17 @@ export class Sources {
   constructor(changed) { this.changed = changed; }
 
   /**
-   * The source with this key. `read` and `options` count only when it is new.
+   * The source with this key. `read` counts only when it is new.
    * @param {string} key @param {(source: Source) => Promise<unknown>} read @param {Options} [options]
    */
   follow(key, read, options = {}) {
     if (!this.#all.has(key)) this.#all.set(key, new Source(read, options, this.changed));
+    const source = this.#all.get(key);
+    // The next screen may want the same data on other terms.
+    if (source.options.pauseMs !== options.pauseMs) source.refresh();
+    source.options = options;
     this.#used.add(key);
-    return this.#all.get(key);
+    return source;
   }
 
   /** A source of a `List`. @param {string} path @param {Record<string, string>} [query] @param {Options} [options] */
