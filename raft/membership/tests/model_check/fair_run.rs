@@ -35,6 +35,7 @@ impl Cluster {
                 logs.map(|log| membership(log))
                     .chain([latest])
                     .all(|members| members.is_quorum(world.ids(machines)))
+                    && world.can_regain_states(machines)
                     && elements(machines)
                         .map(|at| (end(&world[at].disk.log), world[at].is_eligible()))
                         .max()
@@ -83,6 +84,10 @@ impl Cluster {
             for event in self.start_events(world, at, among) {
                 if stage(world) == before {
                     self.apply(world, at, event);
+                }
+                // One answer ends a repair, which has no stage.
+                if matches!(event, Event::RegainState { .. } | Event::GiveUpState) {
+                    break;
                 }
             }
         }

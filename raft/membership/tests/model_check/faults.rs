@@ -12,6 +12,10 @@ pub enum Fault {
     Empty,
     DeleteLog,
     Damage,
+    /// A start finds the state damaged. The log is sound, and has all its entries.
+    DamageState,
+    /// The same, with a log that has purged all that was applied.
+    DamageStateAfterPurge,
     CopyDisk,
     PutCopyBack,
     /// The first founder becomes a cluster of its own, with the same cluster id and member id.
@@ -19,11 +23,13 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 9] = [
         Self::Crash,
         Self::Empty,
         Self::DeleteLog,
         Self::Damage,
+        Self::DamageState,
+        Self::DamageStateAfterPurge,
         Self::CopyDisk,
         Self::PutCopyBack,
         Self::RestoreBackup,
@@ -47,6 +53,11 @@ impl World {
             Fault::DeleteLog | Fault::Damage => {
                 may_lose && !has(self.unsound, at) && !machine.disk.log.is_empty()
             }
+            Fault::DamageState | Fault::DamageStateAfterPurge => {
+                self.budget.damaged_states > 0
+                    && machine.disk.committed > 0
+                    && machine.disk.state_lost_at.is_none()
+            }
             Fault::CopyDisk => {
                 self.budget.copies > 0 && self.copy.is_none() && machine.disk.birth != 0
             }
@@ -68,7 +79,7 @@ impl World {
             && (0..founders).all(|other| other == at || self[other].disk.log.is_empty())
     }
 
-    fn is_behind_list(&self, at: u8, old: &Directory) -> bool {
+    pub fn is_behind_list(&self, at: u8, old: &Directory) -> bool {
         let list = &self[at].list;
         list.peers != 0
             && list.owner == (old.id, old.birth)
@@ -88,11 +99,18 @@ impl World {
                 });
                 return;
             }
+            Fault::DamageState | Fault::DamageStateAfterPurge => {
+                self.budget.damaged_states -= 1;
+                let purged = if fault == Fault::DamageState { 0 } else { self[at].disk.committed };
+                self[at].disk.state_lost_at = Some(purged);
+                return self.end_process(at);
+            }
             Fault::Crash => self.budget.crashes -= 1,
             Fault::Empty => self[at].disk = Directory::default(),
             Fault::DeleteLog => {
                 self[at].disk =
                     Directory { vote: None, log: Vec::new(), committed: 0, ..self[at].disk };
+                self[at].disk.state_lost_at = self[at].disk.state_lost_at.and(Some(0));
                 // As in a list of 0.3.0. A position would reveal the loss by itself.
                 self[at].list.stored = Default::default();
             }

@@ -8,6 +8,7 @@ use stateright::{Model, Property};
 
 use crate::faults::Fault;
 use crate::log::{Set, elements, set_of, subsets};
+use crate::state_repair::RepairRule;
 use crate::world::{Violation, World};
 
 pub struct Cluster {
@@ -18,6 +19,7 @@ pub struct Cluster {
     pub leaving: Set,
     pub start: World,
     pub rules: Vec<Rule<u8>>,
+    pub without_repair_rule: Option<RepairRule>,
     /// Hashes of the states from which a fair run is known to succeed.
     pub live: Mutex<HashSet<u64>>,
 }
@@ -25,6 +27,8 @@ pub struct Cluster {
 /// Something that happens on one machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
+    RegainState { from: u8 },
+    GiveUpState,
     Open,
     RunRaft,
     WriteFirstEntry,
@@ -40,7 +44,9 @@ pub enum Event {
 impl Cluster {
     /// The events of a start that are possible among these machines.
     pub fn start_events(&self, world: &World, at: u8, among: Set) -> Vec<Event> {
-        let Some(process) = &world[at].process else { return vec![Event::Open] };
+        let Some(process) = &world[at].process else {
+            return self.repair_events(world, at, among).unwrap_or_else(|| vec![Event::Open]);
+        };
         let stage = process.check.stage();
         if !process.runs_raft && matches!(stage, MemberStage::Checking | MemberStage::Active) {
             return vec![Event::RunRaft];
@@ -103,6 +109,8 @@ impl Cluster {
 
     pub fn apply(&self, world: &mut World, at: u8, event: Event) {
         match event {
+            Event::RegainState { from } => return self.regain_state(world, at, from),
+            Event::GiveUpState => return world.give_up_state(at),
             Event::Open => self.open(world, at),
             Event::RunRaft => world.run_raft(at),
             Event::Ask { to } => self.ask(world, at, to),
@@ -163,6 +171,9 @@ impl Model for Cluster {
             }),
             Property::always("no sound member is fenced", |_, world: &World| {
                 world.violation != Some(Violation::SoundMemberFenced)
+            }),
+            Property::always("log and vote are consistent", |_, world: &World| {
+                world.violation != Some(Violation::InconsistentLog)
             }),
             Property::always(
                 "a connected majority serves all writes",

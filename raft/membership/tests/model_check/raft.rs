@@ -56,6 +56,10 @@ impl World {
             .map(|(term, other)| term + u8::from(other > id));
         let vote = (needed.fold(self[candidate].vote().0 + 1, u8::max), id);
         let all = voters | (1 << candidate);
+        if self[candidate].disk.state_lost_at.is_some() {
+            // It would answer reads from an empty state.
+            self.violation = Some(Violation::LostWrite);
+        }
         for machine in elements(all) {
             self[machine].disk.vote = Some(vote);
             self[machine].process().leads = machine == candidate;

@@ -18,6 +18,8 @@ pub struct Directory {
     pub log: Vec<Entry>,
     pub committed: u8,
     pub is_fenced: bool,
+    /// While the state is damaged: how many entries the log has purged, and cannot replay.
+    pub state_lost_at: Option<u8>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -104,6 +106,7 @@ pub struct Budget {
     pub losses: u8,
     pub copies: u8,
     pub backups: u8,
+    pub damaged_states: u8,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -111,6 +114,8 @@ pub enum Violation {
     SecondFounding,
     LostWrite,
     SoundMemberFenced,
+    /// The leaders of a log's entries descend, or the vote is below them. openraft relies on both.
+    InconsistentLog,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
