@@ -13,7 +13,7 @@ PROBES = TREE / "tests/clients/probes"
 FAULTS = ["kill", "pause", "cut", "cut-from-peers"]
 # At a leader, and as many at a follower.
 TRIALS = 10
-# The modules whose versions of client-go and of etcd's client the probe takes.
+# The modules whose versions of client-go and of etcd's client the probes take.
 GO_MODULES = {"k8s.io/client-go": "tests/e2e/clients/go", "go.etcd.io/etcd/client/v3": "tests/e2e/recipes/go"}
 
 
@@ -24,8 +24,7 @@ def install() -> None:
     program.write_text(f"#!/usr/bin/env -S PYTHONPATH=installed GRPC_VERBOSITY=NONE python3\n{(PROBES / 'python.py').read_text()}")
     program.chmod(0o755)
 
-    os.mkdir("go")
-    shutil.copy(PROBES / "main.go", "go")
+    shutil.copytree(PROBES, "go")
     go = ["go", "-C", "go"]
     run(*go, "mod", "init", "probe")
     run(*go, "mod", "edit", "-replace=trireme/client=../repository/api/client/go")
@@ -33,10 +32,13 @@ def install() -> None:
         run(*go, "get", run("go", "-C", TREE / user, "list", "-m", module).strip().replace(" ", "@"))
     run(*go, "mod", "tidy")
     run(*go, "build", "-buildvcs=false", "-o", "../go-probe")
+    run(*go, "build", "-buildvcs=false", "-o", "../etcd-probe", "./etcd")
 
 
 def measure(fault: str) -> str:
-    return run(os.environ["TRIREME_CHAOS"], f"--waits={fault}", f"--trials={TRIALS}", "--probe=./go-probe", "--probe=./python-probe")
+    # Python is first, because the others would keep the machine busy during its slow start.
+    probes = [f"--probe=./{name}-probe" for name in ("python", "go", "etcd")]
+    return run(os.environ["TRIREME_CHAOS"], f"--waits={fault}", f"--trials={TRIALS}", *probes)
 
 
 def test() -> None:

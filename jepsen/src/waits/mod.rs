@@ -9,28 +9,28 @@
 //! started. Names that differ only after `#` share a row. Probes watch the key `/tick` and the
 //! ConfigMap `tick`, which change after each pause, and may write the ConfigMap `probe`.
 
+mod client_group;
 mod rust_clients;
 mod successes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
+use futures::future::try_join_all;
 use serde_json::json;
-use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
-use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
+use crate::cluster::links::Link;
 use crate::cluster::network::Network;
 use crate::cluster::{Cluster, Options, SERVING_LIMIT};
 use crate::front_door::FrontDoor;
 use crate::program;
 use crate::progress::print;
-use successes::Successes;
+use client_group::ClientGroup;
 
 /// The time between two calls of a client, and between two ticks. The probes have it too. With
 /// less, sixty clients would keep a small machine busy.
@@ -78,7 +78,7 @@ pub async fn run(fault: MasterFault, trials: u32, probes: &[PathBuf], keep: bool
     let cluster = Cluster::start(Options {
         masters: MASTERS,
         nodes: 0,
-        site: Arc::new(Network::new(MASTERS, 0, Default::default())?),
+        site: Arc::new(Network::new(MASTERS, 0, Link::default())?),
         disks: false,
         sync_delay: Duration::ZERO,
         etcd: true,
@@ -124,35 +124,30 @@ async fn trial(
     probes: &[PathBuf],
 ) -> Result<Vec<(String, Duration)>> {
     let front_door = FrontDoor::open(cluster).await?;
-    let successes = Successes::default();
     // The clients of earlier trials were killed, and their leases still hold their locks.
     let locks = format!("/locks/{number}");
-    let mut clients = JoinSet::new();
-    rust_clients::start(&mut clients, &library(cluster, 0..MASTERS)?, &locks, &successes)?;
+    let mut groups = Vec::new();
     // One after the other, so that the front door spreads the connections of each.
     for probe in probes {
         let mut command = Command::new(probe);
         program::give_access(command.arg(&locks), cluster, &front_door)?;
-        start_probe(&mut clients, probe, command, &successes).await?;
+        groups.push(ClientGroup::of_probe(command).await?);
     }
+    groups.push(rust_clients::start(&library(cluster, 0..MASTERS)?, &locks)?);
 
     let measure = async {
-        successes.wait_for_all(Instant::now()).await.context("before the fault")?;
+        let started = Instant::now();
+        let warm_up = groups.iter_mut().map(|group| group.wait_for_successes(started));
+        try_join_all(warm_up).await.context("before the fault")?;
         let begun = Instant::now();
         fault.set(cluster, master, true)?;
-        successes.wait_for_all(begun).await.context("under the fault")?;
-        anyhow::Ok(successes.waits(begun))
+        try_join_all(groups.into_iter().map(|group| group.finish(begun))).await
     };
     let waits = tokio::select! {
-        waits = measure => waits?,
+        waits = measure => waits?.concat(),
         Err(error) = tick(cluster, (master + 1) % MASTERS) => return Err(error.context("ticking")),
-        Some(ended) = clients.join_next() => {
-            ended?.context("a client has failed")?;
-            bail!("a client has ended");
-        }
     };
 
-    clients.shutdown().await;
     fault.set(cluster, master, false)?;
     // A master that wakes reports itself as ready before it has found the leader.
     let client = library(cluster, master..master + 1)?;
@@ -181,34 +176,4 @@ async fn tick(cluster: &Cluster, master: usize) -> Result<()> {
         let patch = json!({"data": {"revision": keys.put("/tick", "").await?.to_string()}});
         objects.merge(&path, &patch).await?;
     }
-}
-
-/// Runs a probe until `clients` is dropped, and returns once its clients have started.
-async fn start_probe(
-    clients: &mut JoinSet<Result<()>>,
-    probe: &Path,
-    mut command: Command,
-    successes: &Successes,
-) -> Result<()> {
-    let name = probe.display().to_string();
-    let spawned = command.stdout(Stdio::piped()).kill_on_drop(true).spawn();
-    let mut child = spawned.with_context(|| format!("starting {name}"))?;
-    let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
-
-    loop {
-        let line = tokio::time::timeout(SERVING_LIMIT, lines.next_line()).await??;
-        match line.with_context(|| format!("{name} has ended"))?.as_str() {
-            "" => break,
-            client => successes.record(client),
-        }
-    }
-
-    let successes = successes.clone();
-    clients.spawn(async move {
-        while let Some(client) = lines.next_line().await? {
-            successes.record(&client);
-        }
-        bail!("{name}: {}", child.wait().await?)
-    });
-    Ok(())
 }

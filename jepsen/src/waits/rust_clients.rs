@@ -2,23 +2,19 @@
 
 use anyhow::Result;
 use api_client::{Client, Config, Freshness};
-use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::successes::Successes;
+use super::client_group::ClientGroup;
 use super::{MASTERS, PAUSE};
 
-/// The libraries' default.
-const SESSION_TTL_S: i64 = 10;
+/// Long, so that no renewal finds the fault for a waiter, and a busy machine ends no session.
+const SESSION_TTL_S: i64 = 60;
 
 /// Starts as many clients of each kind as there are masters. Each has its own connection, and
 /// begins at a random master.
-pub(super) fn start(
-    clients: &mut JoinSet<Result<()>>,
-    config: &Config,
-    locks: &str,
-    successes: &Successes,
-) -> Result<()> {
+pub(super) fn start(config: &Config, locks: &str) -> Result<ClientGroup> {
+    let mut group = ClientGroup::default();
+    let ClientGroup { tasks: clients, successes } = &mut group;
     let reporter = |name: String| {
         let successes = successes.clone();
         successes.record(&name);
@@ -33,7 +29,7 @@ pub(super) fn start(
         let report = reporter("Rust library: a lock's waiter".to_owned());
         clients.spawn(lock(connect()?, format!("{locks}/rust"), report));
     }
-    Ok(())
+    Ok(group)
 }
 
 async fn put(client: Client, report: impl Fn()) -> Result<()> {

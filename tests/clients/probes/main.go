@@ -1,4 +1,4 @@
-// This program is the probe of jepsen/src/waits for the Go library, client-go and etcd's client.
+// This program is the probe of jepsen/src/waits for the Go library and client-go.
 // Its argument is the prefix of its lock.
 package main
 
@@ -8,12 +8,8 @@ import (
 	"log"
 	"net"
 	"os"
-	"strings"
 	"time"
 
-	"go.etcd.io/etcd/client/pkg/v3/transport"
-	etcd "go.etcd.io/etcd/client/v3"
-	"go.uber.org/zap"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
@@ -26,11 +22,9 @@ import (
 
 const (
 	// As in jepsen/src/waits.
-	pause   = 250 * time.Millisecond
-	masters = 3
-	// The shortest interval that gRPC allows.
-	pingInterval = 10 * time.Second
-	pingTimeout  = time.Second
+	pause      = 250 * time.Millisecond
+	masters    = 3
+	sessionTTL = time.Minute
 )
 
 var ctx = context.Background()
@@ -85,7 +79,7 @@ func startLibrary(number int) {
 		}
 	})
 
-	session := must(must(client.Connect()).NewSession(ctx, 10*time.Second))
+	session := must(must(client.Connect()).NewSession(ctx, sessionTTL))
 	var lock *client.Lock
 	repeat("Go library: a lock's waiter", func(report func()) {
 		if lock != nil {
@@ -125,28 +119,11 @@ func startClientGo(number int) {
 	})
 }
 
-// etcd's client sends its calls to the masters in turn, so one client meets every fault.
-func startEtcd() {
-	files := transport.TLSInfo{
-		TrustedCAFile: os.Getenv("ETCDCTL_CACERT"), CertFile: os.Getenv("ETCDCTL_CERT"), KeyFile: os.Getenv("ETCDCTL_KEY"),
-	}
-	store := must(etcd.New(etcd.Config{
-		Endpoints: strings.Split(os.Getenv("ETCDCTL_ENDPOINTS"), ","), TLS: must(files.ClientConfig()), Logger: zap.NewNop(),
-		DialKeepAliveTime: pingInterval, DialKeepAliveTimeout: pingTimeout,
-	}))
-	repeat("etcd's Go client with pings: a call", func(report func()) {
-		if _, err := store.Put(ctx, "/probe", ""); err == nil {
-			report()
-		}
-	})
-}
-
 func main() {
 	for number := range masters {
 		startLibrary(number)
 		startClientGo(number)
 	}
-	startEtcd()
 	fmt.Println()
 	select {}
 }

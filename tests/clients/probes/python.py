@@ -18,6 +18,7 @@ import urllib3
 # As in jepsen/src/waits.
 PAUSE_SECONDS = 0.25
 MASTERS = 3
+SESSION_TTL_SECONDS = 60
 FAILURES = (kubernetes.client.ApiException, urllib3.exceptions.HTTPError)
 
 Report = Callable[[], object]
@@ -56,7 +57,7 @@ def watch_key(client: Any, report: Report) -> None:
 
 
 def lock(client: Any, report: Report) -> None:
-    session = trireme.Session(client, 10)
+    session = trireme.Session(client, SESSION_TTL_SECONDS)
     while True:
         with session.lock(f"{sys.argv[1]}/python"):
             report()
