@@ -116,7 +116,7 @@ func (f *failover) cancelWhenLeft(ctx context.Context, conn *connection, cancel 
 		now := time.Now()
 		patience := f.superviseLocked(streamWaiter)
 		f.askLocked(conn, patience, streamWaiter)
-		if conn != f.current && conn.isSuspect(now, patience) {
+		if conn != f.current && conn.isSuspect(now) {
 			cancel()
 		}
 		f.unlockAndWait(ctx, conn.untilCheck(now, patience))
@@ -168,7 +168,7 @@ func (f *failover) superviseLocked(who waiter) time.Duration {
 	}
 	f.askLocked(f.current, patience, who)
 
-	if f.current.isSuspect(now, patience) {
+	if f.current.isSuspect(now) {
 		f.doubt.begin(now)
 		f.widenSearchLocked(now, patience)
 		for _, candidate := range f.candidates {

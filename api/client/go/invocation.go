@@ -166,10 +166,10 @@ func (in *invocation) plan() (isDue bool, changed <-chan struct{}) {
 
 	areLost := true
 	for _, a := range in.attempts {
-		if a.conn == f.current || !a.isOverdue && !a.conn.isSuspect(now, patience) {
+		if a.conn == f.current || !a.isOverdue && !a.conn.isSuspect(now) {
 			return false, f.changed
 		}
-		areLost = areLost && a.conn.isLost(now, patience)
+		areLost = areLost && a.conn.isLost(now)
 	}
 	// The second master decides whether the write of an object may be repeated.
 	isUnchecked := in.id != "" && strings.HasPrefix(in.method, "Objects/") && !f.current.checksRepetitions.Load()

@@ -72,6 +72,8 @@ type liveness struct {
 	heardAt time.Time
 	// The start of the silence since a sign was asked for.
 	askedAt time.Time
+	// The patience at the last question. A move doubles the client's, and must not clear the master that was left.
+	patience time.Duration
 	// Since when the master says that it has no leader, or cannot be reached.
 	unfitSince time.Time
 	// When a stream last waited on this connection.
@@ -88,6 +90,7 @@ func (l *liveness) ask(now time.Time, patience time.Duration, who waiter) bool {
 	isDue := l.askedAt.IsZero() && now.Sub(l.heardAt) >= quiet
 	if isDue {
 		l.askedAt = now
+		l.patience = patience
 	}
 	return isDue
 }
@@ -121,12 +124,12 @@ func (l *liveness) isFit() bool { return l.unfitSince.IsZero() }
 
 func (l *liveness) isWatched(now time.Time) bool { return now.Sub(l.watchedAt) < interest }
 
-func (l *liveness) isSuspect(now time.Time, patience time.Duration) bool {
-	return !l.isFit() && !now.Before(l.unfitSince) || !l.askedAt.IsZero() && now.Sub(l.askedAt) >= patience
+func (l *liveness) isSuspect(now time.Time) bool {
+	return !l.isFit() && !now.Before(l.unfitSince) || !l.askedAt.IsZero() && now.Sub(l.askedAt) >= l.patience
 }
 
-func (l *liveness) isLost(now time.Time, patience time.Duration) bool {
-	return l.isSuspect(now.Add(-lostAfter*patience), patience)
+func (l *liveness) isLost(now time.Time) bool {
+	return l.isSuspect(now.Add(-lostAfter * l.patience))
 }
 
 // search is the pace of the search for another master, while the one in use is suspect.

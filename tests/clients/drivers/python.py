@@ -44,11 +44,11 @@ class Driver:
             return "ok" if self.client.wait_for_outage(timeout) else "gave-up"
         elif command == "master":
             return "ok" if self.client.wait_for_master(timeout) else "gave-up"
-        elif command == "last-error":
-            return repr(str(self.session.last_error() or "none")).strip("'")
         elif command == "session":
             self.session = trireme.Session(self.client, int(name), timeout=timeout)
             return self.session.lease
+        elif command == "last-error":
+            return repr(str(self.session.last_error() or "none")).strip("'")
         elif command == "alive":
             return self.session.is_alive()
         elif command == "wait":

@@ -159,7 +159,7 @@ class Call:
         if not self.attempts or self._may_repeat() or now < self.attempts[0].begun + ABANDON_SECONDS:
             return None
         first = self.attempts[0]
-        is_lost = first.link.liveness.is_lost(now, self._failover.patience.get(now))
+        is_lost = first.link.liveness.is_lost(now)
         return first if is_lost and first.link is not self._failover.current else None
 
     def win(self, now: float, attempt: Attempt) -> None:
@@ -223,10 +223,9 @@ class Call:
 
     def _decide_to_repeat(self, now: float) -> bool:
         """If so, the repetition is paid for."""
-        patience = self._failover.patience.get(now)
         for attempt in self.attempts:
-            if attempt.link is self._failover.current or not (attempt.is_overdue or attempt.link.liveness.is_suspect(now, patience)):
+            if attempt.link is self._failover.current or not (attempt.is_overdue or attempt.link.liveness.is_suspect(now)):
                 return False
         # A lost master does no work, so a repetition adds no load.
-        are_lost = all(attempt.link.liveness.is_lost(now, patience) for attempt in self.attempts)
+        are_lost = all(attempt.link.liveness.is_lost(now) for attempt in self.attempts)
         return self._may_repeat() and (are_lost or self._failover.budget.spend())

@@ -63,7 +63,7 @@ class Failover:
         """Asks the master in use for a sign of life if one is due, and searches for another while it is suspect."""
         patience = self.patience.get(now)
         self.ask(now, self.current, waiter)
-        if self.current.liveness.is_suspect(now, patience):
+        if self.current.liveness.is_suspect(now):
             self._doubt.begin(now)
             self._widen_search(now, patience)
             for candidate in self._candidates:
@@ -81,7 +81,7 @@ class Failover:
 
     def is_left(self, now: float, link: Link) -> bool:
         """Whether the streams of a connection must resume on the one in use."""
-        return link is not self.current and link.liveness.is_suspect(now, self.patience.get(now))
+        return link is not self.current and link.liveness.is_suspect(now)
 
     def record_sign(self, now: float, link: Link, probe: int, serves: bool, asked_at: float | None) -> bool:
         """Returns whether further signs are needed. Only a sign that is an answer has `asked_at`."""

@@ -72,6 +72,8 @@ class Liveness:
         self._heard_at = -NEVER
         # The start of the silence since a sign was asked for.
         self._asked_at = NEVER
+        # The patience at the last question. A move doubles the client's, and must not clear the master that was left.
+        self._patience = PATIENCE_MIN_SECONDS
         # Since when the master says that it has no leader, or cannot be reached.
         self._unfit_since = NEVER
         # When a stream last waited on this connection.
@@ -85,6 +87,7 @@ class Liveness:
         is_due = self._asked_at == NEVER and now >= self._heard_at + quiet
         if is_due:
             self._asked_at = now
+            self._patience = patience
         return is_due
 
     def next_check(self, now: float, patience: float) -> float:
@@ -108,11 +111,11 @@ class Liveness:
     def is_watched(self, now: float) -> bool:
         return now < self._watched_at + INTEREST_SECONDS
 
-    def is_suspect(self, now: float, patience: float) -> bool:
-        return now >= min(self._unfit_since, self._asked_at + patience)
+    def is_suspect(self, now: float) -> bool:
+        return now >= min(self._unfit_since, self._asked_at + self._patience)
 
-    def is_lost(self, now: float, patience: float) -> bool:
-        return self.is_suspect(now - patience * LOST_AFTER, patience)
+    def is_lost(self, now: float) -> bool:
+        return self.is_suspect(now - self._patience * LOST_AFTER)
 
 
 class Search:

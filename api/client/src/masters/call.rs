@@ -244,12 +244,10 @@ impl<'a> Call<'a> {
         }
 
         let now = Instant::now();
-        let patience = self.masters.failover.patience();
-        let is_suspect = |attempt: &Attempt| {
-            attempt.is_overdue || attempt.connection.liveness().is_suspect(now, patience)
-        };
+        let is_suspect =
+            |attempt: &Attempt| attempt.is_overdue || attempt.connection.liveness().is_suspect(now);
         // A lost master does no work, so a repetition adds no load.
-        let is_lost = |attempt: &Attempt| attempt.connection.liveness().is_lost(now, patience);
+        let is_lost = |attempt: &Attempt| attempt.connection.liveness().is_lost(now);
         self.attempts.iter().all(is_suspect)
             && (self.attempts.iter().all(is_lost) || self.masters.failover.pay_for_repetition())
     }
@@ -264,13 +262,11 @@ impl<'a> Call<'a> {
         }
 
         let now = Instant::now();
-        let patience = failover.patience();
         let liveness = attempt.connection.liveness();
         let is_stuck = self.retry != RetryPolicy::IfNotApplied
             && now >= attempt.begun + ABANDON_AFTER
-            && liveness.is_lost(now, patience);
-        (is_stuck || (liveness.is_suspect(now, patience) && attempt.delivery.withdraw()))
-            .then(no_response)
+            && liveness.is_lost(now);
+        (is_stuck || (liveness.is_suspect(now) && attempt.delivery.withdraw())).then(no_response)
     }
 
     fn next_wake(&self) -> Instant {

@@ -133,7 +133,7 @@ impl Failover {
                 let patience = self.supervise(Waiter::Stream);
                 self.ask(connection, patience, Waiter::Stream);
                 let now = Instant::now();
-                if !self.is_current(connection) && connection.liveness().is_suspect(now, patience) {
+                if !self.is_current(connection) && connection.liveness().is_suspect(now) {
                     return no_response();
                 }
                 let next_check = connection.liveness().next_check(now, patience);
@@ -170,7 +170,7 @@ impl Failover {
         let current = self.current();
         self.ask(&current, patience, waiter);
 
-        if current.liveness().is_suspect(now, patience) {
+        if current.liveness().is_suspect(now) {
             state.doubt.begin(now);
             self.widen_search(&mut state, now, patience);
             for candidate in &state.candidates {

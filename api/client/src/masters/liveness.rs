@@ -72,6 +72,9 @@ pub(super) struct Liveness {
     heard_at: Option<Instant>,
     /// The start of the silence since a sign was asked for.
     asked_at: Option<Instant>,
+    /// The patience at the last question. A move doubles the client's, and must not clear the
+    /// master that was left.
+    patience: Duration,
     /// Since when the master says that it has no leader, or cannot be reached.
     unfit_since: Option<Instant>,
     /// When a stream last waited on this connection.
@@ -88,6 +91,7 @@ impl Liveness {
         let is_due = self.asked_at.is_none() && self.heard_at.is_none_or(|at| now >= at + quiet);
         if is_due {
             self.asked_at = Some(now);
+            self.patience = patience;
         }
         is_due
     }
@@ -121,16 +125,16 @@ impl Liveness {
         self.watched_at.is_some_and(|at| now < at + INTEREST)
     }
 
-    pub(super) fn is_suspect(&self, now: Instant, patience: Duration) -> bool {
-        self.suspect_since(patience).is_some_and(|since| now >= since)
+    pub(super) fn is_suspect(&self, now: Instant) -> bool {
+        self.suspect_since().is_some_and(|since| now >= since)
     }
 
-    pub(super) fn is_lost(&self, now: Instant, patience: Duration) -> bool {
-        self.suspect_since(patience).is_some_and(|since| now >= since + patience * LOST_AFTER)
+    pub(super) fn is_lost(&self, now: Instant) -> bool {
+        self.suspect_since().is_some_and(|since| now >= since + self.patience * LOST_AFTER)
     }
 
-    fn suspect_since(&self, patience: Duration) -> Option<Instant> {
-        self.unfit_since.into_iter().chain(self.asked_at.map(|at| at + patience)).min()
+    fn suspect_since(&self) -> Option<Instant> {
+        self.unfit_since.into_iter().chain(self.asked_at.map(|at| at + self.patience)).min()
     }
 }
 
@@ -223,11 +227,11 @@ mod tests {
         let start = Instant::now();
         let mut master = Liveness::default();
         let state = |master: &Liveness, at| {
-            (master.is_suspect(start + ms(at), ms(250)), master.is_lost(start + ms(at), ms(250)))
+            (master.is_suspect(start + ms(at)), master.is_lost(start + ms(at)))
         };
         assert_eq!(state(&master, 9000), (false, false), "nobody has asked");
         assert!(master.ask(start, ms(250), Waiter::Call));
-        assert!(!master.ask(start + ms(200), ms(250), Waiter::Call), "one question at a time");
+        assert!(!master.ask(start + ms(200), ms(500), Waiter::Call), "one question at a time");
         let states = [249, 250, 750].map(|at| state(&master, at));
         assert_eq!(states, [(false, false), (true, false), (true, true)]);
 
