@@ -170,7 +170,12 @@ fn has_bad_sector(path: &Path) -> bool {
 
 impl From<Error> for io::Error {
     fn from(error: Error) -> Self {
-        Self::other(error)
+        match &error {
+            Error::File { source, .. } if source.kind() == io::ErrorKind::StorageFull => {
+                Self::new(io::ErrorKind::StorageFull, error)
+            }
+            _ => Self::other(error),
+        }
     }
 }
 

@@ -193,7 +193,7 @@ async fn a_running_member_loses_no_live_data_and_only_the_past_up_to_the_damage(
 
         let checkpoint = directory.path().join("checkpoint");
         let from = Salvage::MemoryAndDisk(&old.state.image(), &old.applied);
-        old.store.salvage(from, Arc::new(TestKeyring), &checkpoint).unwrap();
+        old.store.salvage(from, Arc::new(TestKeyring), &checkpoint, u64::MAX).unwrap();
         losses.push(check(&format!("seed {seed}"), &checkpoint, &truth).await);
     }
 
@@ -218,7 +218,7 @@ async fn memory_alone_has_all_live_data_and_no_past() {
     let old = Member::filled(&directory.path().join("old"));
     let checkpoint = directory.path().join("checkpoint");
     let from = Salvage::Memory(&old.state.image(), &old.applied);
-    old.store.salvage(from, Arc::new(TestKeyring), &checkpoint).unwrap();
+    old.store.salvage(from, Arc::new(TestKeyring), &checkpoint, u64::MAX).unwrap();
     let latest = old.state.snapshot().revision();
     let loss = check("memory", &checkpoint, &old).await;
     assert_eq!(loss, Loss { versions: Some(latest + 1), history: Some((latest, 7)) });
@@ -238,7 +238,7 @@ async fn a_stopped_member_is_salvaged_unless_live_data_are_damaged() {
         let does_open = Member::open(&root).is_ok();
 
         let checkpoint = directory.path().join("checkpoint");
-        match StateStore::salvage_closed(&root, Arc::new(TestKeyring), &checkpoint) {
+        match StateStore::salvage_closed(&root, Arc::new(TestKeyring), &checkpoint, u64::MAX) {
             Ok(()) => {
                 check(&format!("seed {seed}"), &checkpoint, &truth).await;
                 salvaged += u32::from(!does_open);
@@ -269,6 +269,26 @@ fn tables_outlast_the_opening_of_a_manifest_that_has_lost_them() {
     drop(held);
     assert!(before.iter().all(|table| table.exists()));
     assert!(!directory.path().join("held").exists());
+}
+
+#[test]
+fn a_salvage_needs_no_room_for_what_is_compacted() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut member = Member::open(&directory.path().join("old")).unwrap();
+    for seed in 0..40 {
+        let put = Action::Put(Payload::Opaque(noise(seed, 20_000).into()));
+        member.write("rewritten".to_owned(), put);
+    }
+    member.store.flush().unwrap();
+    let salvage = |member: &Member| {
+        let from = Salvage::MemoryAndDisk(&member.state.image(), &member.applied);
+        member.store.salvage(from, Arc::new(TestKeyring), &directory.path().join("new"), 2 << 20)
+    };
+
+    let refusal = std::io::Error::from(salvage(&member).unwrap_err());
+    assert_eq!(refusal.kind(), std::io::ErrorKind::StorageFull, "{refusal}");
+    member.apply(Command::Compact { revision: member.state.snapshot().revision() });
+    salvage(&member).unwrap();
 }
 
 #[test]

@@ -76,14 +76,25 @@ impl Table {
         Ok(())
     }
 
+    /// What the rows of these revisions take in the tables.
+    pub(super) fn approximate_bytes(self, db: &DB, revisions: Range<Revision>) -> u64 {
+        let [start, end] = [revisions.start, revisions.end]
+            .map(|revision| self.key(place(RevisionKey { revision, sub: 0 })));
+        let rows = [rocksdb::Range::new(&start, &end)];
+        db.get_approximate_sizes_cf(family(db, self.name()), &rows).iter().sum()
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Versions => VERSIONS,
+            Self::Changes => HISTORY,
+        }
+    }
+
     fn seek(self, db: &DB, places: Range<Place>) -> rocksdb::DBRawIterator<'_> {
         let mut options = uncached_reads();
         options.set_iterate_upper_bound(self.key(places.end));
-        let name = match self {
-            Self::Versions => VERSIONS,
-            Self::Changes => HISTORY,
-        };
-        let mut rows = db.raw_iterator_cf_opt(family(db, name), options);
+        let mut rows = db.raw_iterator_cf_opt(family(db, self.name()), options);
         rows.seek(self.key(places.start));
         rows
     }

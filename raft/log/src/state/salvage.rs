@@ -4,6 +4,7 @@
 //! the readable versions and has the stored hash. Old versions and history are copied from the last
 //! damaged place on, and the new database records what it lacks as its [`Loss`].
 
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -44,12 +45,13 @@ impl StateStore {
     /// Writes a checkpoint into a new directory from what is left of this state.
     ///
     /// # Errors
-    /// When live data are in no source, or the disk fails.
+    /// When live data are in no source, the disk fails, or it would take more than `room_bytes`.
     pub fn salvage(
         &self,
         from: Salvage<'_>,
         keyring: Arc<dyn Keyring>,
         path: &Path,
+        room_bytes: u64,
     ) -> Result<(), Error> {
         let db = self.db();
         let old = Old { db: &db, loss: db.loss() };
@@ -57,12 +59,14 @@ impl StateStore {
             Salvage::Disk => {
                 let live = self.live_snapshot();
                 let (image, applied) = load_readable(&db, keyring.clone(), &live)?;
-                write(Some(&old), &image, &applied, &*keyring, path)
+                write(Some(&old), &image, &applied, &*keyring, path, room_bytes)
             }
             Salvage::MemoryAndDisk(image, applied) => {
-                write(Some(&old), image, applied, &*keyring, path)
+                write(Some(&old), image, applied, &*keyring, path, room_bytes)
             }
-            Salvage::Memory(image, applied) => write(None, image, applied, &*keyring, path),
+            Salvage::Memory(image, applied) => {
+                write(None, image, applied, &*keyring, path, room_bytes)
+            }
         }
     }
 
@@ -70,11 +74,12 @@ impl StateStore {
     /// none of its files.
     ///
     /// # Errors
-    /// When live data are damaged, or the disk fails.
+    /// When live data are damaged, the disk fails, or it would take more than `room_bytes`.
     pub fn salvage_closed(
         root: &Path,
         keyring: Arc<dyn Keyring>,
         path: &Path,
+        room_bytes: u64,
     ) -> Result<(), Error> {
         let directory = state_directory::directory_of(root, state_directory::current(root)?);
         let mut options = lazy_options();
@@ -82,7 +87,7 @@ impl StateStore {
         options.set_paranoid_checks(false);
         let (db, loss) = open_read_only(&directory, &options)?;
         let (image, applied) = load_readable(&db, keyring.clone(), &Snapshot::default())?;
-        write(Some(&Old { db: &db, loss }), &image, &applied, &*keyring, path)
+        write(Some(&Old { db: &db, loss }), &image, &applied, &*keyring, path, room_bytes)
     }
 }
 
@@ -132,6 +137,15 @@ struct Old<'a> {
 }
 
 impl Old<'_> {
+    /// About what the versions and the history above their floors take in a new database. They count
+    /// twice: a version keeps the one that it superseded, and a change has its indexes.
+    fn past_bytes(&self, StateImage { live, rest }: &StateImage) -> u64 {
+        let history = rest.history.coverage.as_ref().map_or(0, |coverage| coverage.floor);
+        let end = live.revision() + 1;
+        let versions = Table::Versions.approximate_bytes(self.db, live.compacted()..end);
+        2 * (versions + Table::Changes.approximate_bytes(self.db, history..end))
+    }
+
     fn version(&self, at: RevisionKey) -> Result<Option<VersionRecord>, Error> {
         let stored = self.db.get_cf(family(self.db, VERSIONS), version_key(at))?;
         stored.map(|stored| read_record(at, &stored)).transpose()
@@ -268,8 +282,17 @@ fn write(
     applied: &LastApplied,
     keyring: &dyn Keyring,
     path: &Path,
+    room_bytes: u64,
 ) -> Result<(), Error> {
     let StateImage { live, rest } = image;
+    let live_bytes: usize = live.range(b"", None).map(|entry| entry.size_bytes()).sum();
+    let needed_bytes = live_bytes as u64 + old.map_or(0, |old| old.past_bytes(image));
+    if needed_bytes > room_bytes {
+        let lacking = (needed_bytes - room_bytes).div_ceil(1 << 20);
+        let text = format!("the repair needs {lacking} MiB more of free space");
+        return Err(Error::file(path)(io::Error::new(io::ErrorKind::StorageFull, text)));
+    }
+
     let end = live.revision() + 1;
     let batch = StateDelta { scalars: rest.scalars, ..StateDelta::default() };
     let mut new = Writer { store: StateStore::create(path)?, applied, batch, bytes: 0 };

@@ -25,6 +25,8 @@ pub(super) struct Observation {
     /// The number of the oldest write that its disk has not finished.
     pub(super) oldest_write: Option<u64>,
     pub(super) is_sending_snapshot: bool,
+    /// Whether its state's files, and so its snapshots, have damage that is not repaired yet.
+    pub(super) has_damaged_state: bool,
     /// Whether its own data may fill its links.
     pub(super) is_sending_bulk: bool,
     pub(super) limits: Limits,
@@ -56,6 +58,7 @@ impl Observation {
             quorum_ack_age: quorum_acked.as_ref().map(openraft::Instant::elapsed),
             oldest_write: context.peers.timeouts.writes.oldest(),
             is_sending_snapshot: followers.is_sending_snapshot(),
+            has_damaged_state: context.reader.has_damaged_files(),
             is_sending_bulk: followers.is_sending_bulk(),
             limits: Limits::of(context),
         }
@@ -145,6 +148,7 @@ pub(super) mod fixtures {
             quorum_ack_age: Some(Duration::ZERO),
             oldest_write: None,
             is_sending_snapshot: false,
+            has_damaged_state: false,
             is_sending_bulk: false,
             limits: Limits {
                 election: Duration::from_millis(400),

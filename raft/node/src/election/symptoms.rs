@@ -202,9 +202,11 @@ fn disk_with_room(seen: &Observation) -> Option<MemberId> {
 }
 
 /// A damaged leader cannot send its files to a member that needs them, and leaves only as a
-/// follower.
+/// follower. One that only repairs its state stays until a member needs them: without room, the
+/// repair may take long.
 fn sound_disk(seen: &Observation) -> Option<MemberId> {
-    if !seen.own()?.is_damaged() {
+    let sends_damaged_files = seen.has_damaged_state && seen.is_sending_snapshot;
+    if !seen.own()?.is_damaged() && !sends_damaged_files {
         return None;
     }
     successor::choose(seen, Goal::MostServed, |voter| seen.cluster.is_sound_successor(voter))

@@ -36,6 +36,7 @@ pub trait StateStorage: History + HistoryTable {
         _from: Salvage<'_>,
         _keyring: Arc<dyn Keyring>,
         _path: &Path,
+        _room_bytes: u64,
     ) -> Result<(), Error> {
         Err(Error::Damaged { what: "the state", detail: "nothing of it can be read".to_owned() })
     }
@@ -91,8 +92,9 @@ impl StateStorage for StateStore {
         from: Salvage<'_>,
         keyring: Arc<dyn Keyring>,
         path: &Path,
+        room_bytes: u64,
     ) -> Result<(), Error> {
-        self.salvage(from, keyring, path)
+        self.salvage(from, keyring, path, room_bytes)
     }
 
     fn loss(&self) -> Loss {

@@ -2,6 +2,7 @@
 //! nor campaigns, confirms no read and reports no hash meanwhile. It needs no leader for it.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,9 +22,12 @@ use crate::repair::stateless::Stateless;
 use crate::repair::workspace::Workspace;
 use crate::storage::data_directory::SharedParts;
 use crate::storage::state::applied::decode_applied;
+use crate::storage::state::checkpoint::link_latest;
 
 /// The pause between two searches. The others may be waiting for this member's vote.
 const ASK_EVERY: Duration = Duration::from_millis(500);
+/// The pause after a salvage that lacked room. Each attempt reads the whole state.
+const SALVAGE_EVERY: Duration = Duration::from_secs(10);
 /// Interval between log messages that this member still waits.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
@@ -69,8 +73,17 @@ impl Regain<'_> {
             return Ok("the log");
         }
 
+        let has_real_files = self.shared.hooks.environment.is_none();
+        if has_real_files {
+            match self.use_snapshot().await {
+                Ok(()) => return Ok("its own snapshot"),
+                Err(error) => tracing::info!("its own snapshot is of no use: {error}"),
+            }
+        }
+
         let wanted = Wanted { entries_min: *entries_min, accepts_loss: true };
-        let mut may_salvage = self.shared.hooks.environment.is_none();
+        let mut salvage_at = has_real_files.then(Instant::now);
+        let mut own_obstacle = String::new();
         let mut reminded: Option<Instant> = None;
         loop {
             let answers = match search(peers, membership, wanted, &self.workspace).await {
@@ -88,23 +101,22 @@ impl Regain<'_> {
                 return Err(OpenError::Fenced(why.clone()));
             }
 
-            let mut obstacle = answers.to_string();
-            if may_salvage {
-                match self.use_salvage().await {
-                    Ok(()) => return Ok("its own readable data"),
-                    Err(error) => {
-                        // Room may come; damage stays.
-                        may_salvage = error.kind() == io::ErrorKind::StorageFull;
-                        obstacle = format!("{obstacle}; its own data: {error}");
-                    }
-                }
+            if salvage_at.is_some_and(|at| at <= Instant::now()) {
+                let Err(error) = self.use_salvage().await else {
+                    return Ok("its own readable data");
+                };
+                // Room may come; damage stays.
+                let lacks_room = error.kind() == io::ErrorKind::StorageFull;
+                salvage_at = lacks_room.then(|| Instant::now() + SALVAGE_EVERY);
+                own_obstacle = format!("; its own data: {error}");
             }
-            if answers.is_alone() && !may_salvage {
+            if answers.is_alone() && salvage_at.is_none() {
+                tracing::error!("there is no other member to ask for a state{own_obstacle}");
                 return Err(OpenError::Fenced(why.clone()));
             }
             if reminded.is_none_or(|at| at.elapsed() > REMIND_EVERY) {
                 tracing::error!(
-                    "this member waits for a state: {obstacle}. If no master has a sound one, restore a backup"
+                    "this member waits for a state: {answers}{own_obstacle}. If no master has a sound one, restore a backup"
                 );
                 reminded = Some(Instant::now());
             }
@@ -117,29 +129,42 @@ impl Regain<'_> {
             self.remove_snapshots().await?;
             return Ok(environment.replace_state(None, self.config.keyring.clone())?);
         }
-        self.workspace.prepare(Some(0)).await?;
+        self.workspace.prepare(0).await?;
         let path = self.workspace.checkpoint();
         run_blocking(move || Ok(StateStore::write_empty(&path)?)).await?;
         self.use_checkpoint(None).await
     }
 
+    /// The snapshot has its own manifest, and lacks the later tables. It stays where it is.
+    async fn use_snapshot(&self) -> io::Result<()> {
+        self.workspace.clear().await?;
+        let snapshots = self.snapshots();
+        let path = self.workspace.checkpoint();
+        run_blocking(move || link_latest(&snapshots, &path)).await?;
+        self.own_position().await?;
+        self.replace_state().await
+    }
+
     async fn use_salvage(&self) -> io::Result<()> {
-        self.workspace.prepare(None).await?;
+        let room_bytes = self.workspace.prepare_salvage().await?;
         let config = self.config.clone();
         let path = self.workspace.checkpoint();
-        let salvaged = run_blocking(move || {
-            StateStore::salvage_closed(
-                &config.data_dir.join("state"),
-                config.keyring.clone(),
-                &path,
-            )?;
-            decode_applied(&StateStore::inspect(&path)?)
-        });
-        let last = salvaged.await?.last_log_id;
-        if position(last).entries < self.stateless.entries_min {
-            return Err(io::Error::other("they are older than its log"));
+        let root = config.data_dir.join("state");
+        run_blocking(move || {
+            Ok(StateStore::salvage_closed(&root, config.keyring.clone(), &path, room_bytes)?)
+        })
+        .await?;
+        self.use_checkpoint(self.own_position().await?).await
+    }
+
+    /// The last entry of the checkpoint in the workspace. Fails unless the log leads on from there.
+    async fn own_position(&self) -> io::Result<Option<LogId>> {
+        let path = self.workspace.checkpoint();
+        let applied = run_blocking(move || decode_applied(&StateStore::inspect(&path)?)).await?;
+        if position(applied.last_log_id).entries < self.stateless.entries_min {
+            return Err(io::Error::other("the log does not reach back so far"));
         }
-        self.use_checkpoint(last).await
+        Ok(applied.last_log_id)
     }
 
     /// Makes the checkpoint in the workspace, which ends with this entry, the state.
@@ -148,7 +173,11 @@ impl Regain<'_> {
             self.stateless.prepare_for(last).await?;
         }
         self.remove_snapshots().await?;
+        self.replace_state().await
+    }
 
+    /// Verifies the checkpoint in the workspace, and moves it in.
+    async fn replace_state(&self) -> io::Result<()> {
         let config = self.config.clone();
         let environment = self.shared.hooks.environment.clone();
         let path = self.workspace.checkpoint();
@@ -166,7 +195,11 @@ impl Regain<'_> {
 
     /// Checkpoints share their files with the damaged state.
     async fn remove_snapshots(&self) -> io::Result<()> {
-        let directory = self.config.data_dir.join("snapshots");
+        let directory = self.snapshots();
         run_blocking(move || make_empty(&directory)).await
+    }
+
+    fn snapshots(&self) -> PathBuf {
+        self.config.data_dir.join("snapshots")
     }
 }

@@ -51,7 +51,7 @@ pub(super) async fn search(
         }
         let fetched = async {
             let offer: Offer = request(peers, *id, &address.peer, wanted).await?;
-            workspace.prepare(Some(offer.bytes())).await?;
+            workspace.prepare(offer.bytes()).await?;
             offer.receive(&peers.headers, &workspace.checkpoint()).await
         };
         match fetched.await {

@@ -144,8 +144,8 @@ impl StateRepair {
             return self.salvage().await;
         }
         let entries_min = position(*self.parts.log.purged().borrow()).entries;
-        if entries_min == 0 && !self.distrusts_log {
-            self.workspace.prepare(None).await?;
+        // The log rebuilds the compacted versions too, so it takes room for all of the present state.
+        if entries_min == 0 && !self.distrusts_log && self.workspace.prepare_copy().await.is_ok() {
             let path = self.workspace.checkpoint();
             run_blocking(move || Ok(storage.write_empty(&path)?)).await?;
             let adopted = self.adopt("the log").await;
@@ -176,7 +176,7 @@ impl StateRepair {
     }
 
     async fn salvage(&mut self) -> Result<(), Failure> {
-        self.workspace.prepare(None).await?;
+        let room_bytes = self.workspace.prepare_salvage().await?;
         let (image, applied, is_disk_current) =
             self.parts.applier.run(|applier| Ok(applier.image())).await?;
         let storage = self.parts.files.storage.clone();
@@ -184,7 +184,7 @@ impl StateRepair {
         let path = self.workspace.checkpoint();
         let may_read_disk = !self.distrusts_files;
         run_blocking(move || {
-            let salvage = |from| storage.salvage(from, keyring.clone(), &path);
+            let salvage = |from| storage.salvage(from, keyring.clone(), &path, room_bytes);
             if is_disk_current {
                 return Ok(salvage(Salvage::MemoryAndDisk(&image, &applied))?);
             }

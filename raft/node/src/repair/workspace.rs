@@ -37,20 +37,37 @@ impl Workspace {
         .await
     }
 
-    /// Makes it an empty directory for a state of this size; `None` is the size of the present one.
-    /// Fails if that would take the room that the log needs.
-    pub(crate) async fn prepare(&self, bytes: Option<u64>) -> io::Result<()> {
+    /// Makes it an empty directory for a state of this size. Fails if that would take the room that
+    /// the log needs.
+    pub(crate) async fn prepare(&self, bytes: u64) -> io::Result<()> {
+        if bytes > self.make_empty().await? {
+            let needed = bytes.saturating_add(self.reserve_bytes / 2).div_ceil(1 << 20);
+            let text = format!("the repair needs {needed} MiB of free space");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+        }
+        Ok(())
+    }
+
+    /// As [`Workspace::prepare`], for a state of the present one's size.
+    pub(crate) async fn prepare_copy(&self) -> io::Result<()> {
+        let state = self.data_dir.join("state");
+        self.prepare(run_blocking(move || Ok(size_bytes(&state))).await?).await
+    }
+
+    /// Makes it an empty directory for a salvage, and returns how much that may take. A salvage
+    /// leaves out what is compacted, so it is never larger than the present state.
+    pub(crate) async fn prepare_salvage(&self) -> io::Result<u64> {
+        if self.prepare_copy().await.is_ok() { Ok(u64::MAX) } else { self.make_empty().await }
+    }
+
+    /// Returns the free space that the log does not need.
+    async fn make_empty(&self) -> io::Result<u64> {
         self.clear().await?;
         let this = self.clone();
         run_blocking(move || {
-            let bytes = bytes.unwrap_or_else(|| size_bytes(&this.data_dir.join("state")));
-            let needed = bytes.saturating_add(this.reserve_bytes / 2);
-            if free_bytes(&this.data_dir).is_some_and(|free| free < needed) {
-                let text =
-                    format!("the repair needs {} MiB of free space", needed.div_ceil(1 << 20));
-                return Err(io::Error::new(io::ErrorKind::StorageFull, text));
-            }
-            fs::create_dir_all(this.directory())
+            fs::create_dir_all(this.directory())?;
+            let free = free_bytes(&this.data_dir).unwrap_or(u64::MAX);
+            Ok(free.saturating_sub(this.reserve_bytes / 2))
         })
         .await
     }

@@ -95,11 +95,12 @@ impl Filled {
         Self { cluster, old }
     }
 
-    /// Flips a bit of a value in the state's tables. Their checkpoints are the same files.
+    /// Flips a bit of a value in the tables of the state and of its snapshots.
     fn flip(&self, slot: u64, name: &str) {
         let part = &value(name)[1000..1032];
         let mut flipped = 0;
-        for path in files(&self.cluster.config(slot).data_dir.join("state")) {
+        let directory = self.cluster.config(slot).data_dir;
+        for path in ["state", "snapshots"].iter().flat_map(|name| files(&directory.join(name))) {
             let bytes = fs::read(&path).unwrap_or_default();
             if let Some(at) = bytes.windows(part.len()).position(|window| window == part)
                 && let Ok(file) = fs::OpenOptions::new().write(true).open(&path)
@@ -285,6 +286,23 @@ async fn a_single_member_starts_without_old_versions_but_not_without_live_data()
     assert!(matches!(error, StartError::Fenced { .. }), "{error}");
     assert!(error.to_string().contains("restore a backup"), "{error}");
     assert!(tables.iter().all(|table| table.exists()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_member_with_a_damaged_manifest_starts_from_its_snapshot() {
+    let mut filled = Filled::start(1, Log::Purged, false).await;
+    filled.cluster.stop(1).await;
+    for path in files(&filled.cluster.config(1).data_dir.join("state")) {
+        if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"MANIFEST")) {
+            let mut bytes = fs::read(&path).expect("a manifest");
+            bytes[10] ^= 1;
+            fs::write(&path, bytes).expect("a manifest");
+        }
+    }
+    filled.cluster.start_one(1).await;
+    filled.repaired(1).await;
+    assert_eq!(filled.read_old(1).await.expect("the old value"), value(SUPERSEDED));
+    filled.check(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

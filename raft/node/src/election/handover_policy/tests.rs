@@ -66,7 +66,19 @@ fn flapping(seen: &mut Observation, ms: u64) {
 #[test]
 fn a_leader_gives_way_for_a_fault_that_lasts() {
     let across = |reason| TransferWithoutCatchUp { same_side: BTreeSet::new(), reason };
-    let cases: [(&str, Fault, u64, Action); 13] = [
+    let cases: [(&str, Fault, u64, Action); 14] = [
+        (
+            "a damaged state, of which 3 needs a snapshot",
+            |seen, _| {
+                seen.has_damaged_state = true;
+                seen.is_sending_snapshot = true;
+                voter(seen, 3).matched = None;
+                seen.cluster.last_index = Some(1_000);
+                voter(seen, 2).matched = entry(1_000);
+            },
+            0,
+            Transfer { to: id(2), reason: DamagedDisk },
+        ),
         (
             "damage, and 3 has some too",
             |seen, _| damage_disks(seen, &[1, 3]),
@@ -143,8 +155,9 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
 
 #[test]
 fn a_leader_stays_where_no_other_would_do_better() {
-    let cases: [(&str, Fault); 14] = [
+    let cases: [(&str, Fault); 15] = [
         ("no fault", |_, _| {}),
+        ("a damaged state that no member needs", |seen, _| seen.has_damaged_state = true),
         ("two are damaged, and the third is down", |seen, _| {
             damage_disks(seen, &[1, 2]);
             voter(seen, 3).silence = None;

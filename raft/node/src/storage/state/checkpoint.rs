@@ -166,9 +166,7 @@ impl Checkpoints {
         let mut complete: Vec<(u64, PathBuf)> = Vec::new();
         for entry in fs::read_dir(directory)? {
             let path = entry?.path();
-            let name = path.file_name().and_then(|name| name.to_str());
-            let index = name.and_then(|name| name.strip_prefix("snapshot-"));
-            match index.and_then(|index| index.parse().ok()) {
+            match index_of(&path) {
                 Some(index) => complete.push((index, path)),
                 None => fs::remove_dir_all(&path)?,
             }
@@ -262,6 +260,26 @@ impl Checkpoints {
         }
         checkpoint
     }
+}
+
+/// The index in the name of a complete checkpoint.
+fn index_of(path: &Path) -> Option<u64> {
+    path.file_name()?.to_str()?.strip_prefix("snapshot-")?.parse().ok()
+}
+
+/// Fills a new directory with links to the files of the latest complete checkpoint in `directory`.
+/// Blocks.
+pub(crate) fn link_latest(directory: &Path, new: &Path) -> io::Result<()> {
+    let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
+    let latest = paths.filter_map(|path| Some((index_of(&path)?, path))).max();
+    let (_, latest) = latest.ok_or_else(|| io::Error::other("there is none"))?;
+
+    fs::create_dir_all(new)?;
+    for file in fs::read_dir(latest)? {
+        let file = file?;
+        fs::hard_link(file.path(), new.join(file.file_name()))?;
+    }
+    File::open(new)?.sync_all()
 }
 
 /// Whether the log has every entry after this checkpoint.

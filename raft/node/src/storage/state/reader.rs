@@ -103,6 +103,11 @@ impl StateReader {
         (Arc::new(reader), watch_cache)
     }
 
+    /// Whether the files have damage that is not repaired yet.
+    pub(crate) fn has_damaged_files(&self) -> bool {
+        self.history.health.is_damaged()
+    }
+
     /// The latest snapshot.
     pub(crate) fn snapshot(&self) -> Snapshot {
         self.watch_cache.snapshot()
