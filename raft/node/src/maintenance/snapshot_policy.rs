@@ -1,10 +1,12 @@
 //! Snapshot policy: when snapshots are made and the log is purged. It counts bytes, and keeps
-//! entries for followers that lag a little.
+//! entries for followers that lag a little. Before a downgrade it purges what the older build could
+//! not read.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::async_runtime::watch::WatchReceiver;
+use raft_state::OLDEST_LEVEL;
 
 use crate::node::context::Context;
 use crate::node::metrics::increment;
@@ -33,6 +35,15 @@ fn kept_bytes(keep_log_bytes: u64, store_bytes: u64) -> u64 {
     keep_log_bytes.saturating_mul((store_bytes / STORE_UNIT_BYTES).max(1))
 }
 
+/// The last entry in the log that the release before cannot read, if the cluster is at its level.
+/// It would send that entry to a member that joins, which could then never start.
+pub(crate) fn blocks_downgrade(context: &Context) -> Option<u64> {
+    let last_new_command = context.applied.borrow().last_new_command?;
+    let purged = context.raft.metrics().borrow_watched().purged.map(|id| id.index);
+    let is_lowered = context.peers.headers.levels.cluster() == OLDEST_LEVEL;
+    (is_lowered && purged < Some(last_new_command)).then_some(last_new_command)
+}
+
 /// Runs for as long as Raft does.
 pub(crate) async fn run(
     context: Context,
@@ -50,7 +61,7 @@ pub(crate) async fn run(
     let mut requested: Option<u64> = None;
 
     loop {
-        if requested.is_none() {
+        if requested.is_none() && blocks_downgrade(&context).is_none() {
             tokio::select! {
                 biased;
                 _ = progress.changed() => {}
@@ -72,10 +83,9 @@ pub(crate) async fn run(
             increment(&metrics.snapshots_built);
             requested = None;
         }
-        if requested.is_none()
-            && applied > snapshot
-            && size.bytes_after(snapshot) >= limits.snapshot_log_bytes
-        {
+        let blocking = blocks_downgrade(&context);
+        let is_due = blocking > snapshot || size.bytes_after(snapshot) >= limits.snapshot_log_bytes;
+        if requested.is_none() && applied > snapshot && is_due {
             requested = applied;
             if raft.trigger().snapshot().await.is_err() {
                 return;
@@ -86,7 +96,9 @@ pub(crate) async fn run(
         let keep = kept_bytes(limits.keep_log_bytes, context.applied.borrow().size_bytes);
         let retained_max =
             keep.saturating_add(limits.snapshot_log_bytes).saturating_mul(RETAINED_MAX_TIMES);
-        let Some(upto) = size.purgeable(snapshot, keep) else { continue };
+        let Some(upto) = size.purgeable(snapshot, keep).max(blocking.min(snapshot)) else {
+            continue;
+        };
         let upto = match retention.lowest() {
             Some(retained) if size.bytes_after(Some(retained)) <= retained_max => {
                 upto.min(retained)

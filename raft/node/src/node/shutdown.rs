@@ -8,12 +8,17 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, timeout_at};
 
 use crate::election::handover::{is_last_voter_running, successor_at_shutdown};
+use crate::maintenance::snapshot_policy::blocks_downgrade;
 use crate::node::context::Context;
 use crate::node::{Node, STOPPING};
 
 /// How long a stopping member waits for the outcomes of proposals that it has taken, beyond what
 /// links and disks need.
 const FINISH_PROPOSALS: Duration = Duration::from_millis(250);
+
+/// How long a stopping member waits for the snapshot and the purge that follow a fall of the feature
+/// level. They take about a second.
+const PURGE_FOR_DOWNGRADE: Duration = Duration::from_secs(5);
 
 /// How long a stopping member waits for its threads: one may be in the middle of a write.
 const STOP_THREADS: Duration = Duration::from_secs(5);
@@ -26,6 +31,7 @@ impl Node {
             return;
         }
 
+        self.prepare_downgrade().await;
         // Writes that were taken go on through the successor, so their clients see no error.
         self.hand_over().await;
         self.is_stopping.store(true, Ordering::Release);
@@ -132,6 +138,20 @@ impl Node {
                 tracing::warn!("the leadership transfer timed out");
                 return;
             }
+        }
+    }
+
+    /// Waits until the log has nothing that the release before cannot read, if that may start next.
+    async fn prepare_downgrade(&self) {
+        let deadline = Instant::now() + PURGE_FOR_DOWNGRADE;
+        while let Some(entry) = blocks_downgrade(&self.context) {
+            if Instant::now() >= deadline {
+                return tracing::warn!(
+                    entry,
+                    "the release before cannot read this member's log yet"
+                );
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 

@@ -303,6 +303,10 @@ async fn rolling_upgrade_and_downgrade_fail_no_request() -> Result<()> {
     for name in ["m1", "m2", "m3"] {
         rollout.replace(name, &previous, PREVIOUS_LEVEL).await?;
     }
+    // A master that is rebuilt gets none of the newer entries.
+    cluster.local(&["stop", "m2"])?;
+    std::fs::remove_dir_all(cluster.dir().join("m2/data"))?;
+    rollout.replace("m2", &previous, PREVIOUS_LEVEL).await?;
     let while_downgraded = revision(&cluster).await?;
 
     rollout.upgrade().await?;

@@ -19,12 +19,12 @@ use crate::node::metrics::{Metrics, increment};
 use crate::peer::connections::Peers;
 use crate::raft::Raft;
 use crate::raft::types::{Commands, RaftMetrics, TypeConfig, is_quorum};
-use crate::requests::propose::lowering::lower;
 use crate::requests::propose::manager_window::ManagerWindow;
 use crate::requests::propose::pacing::{BatchPacing, longest_interval};
 use crate::requests::propose::window::{Slot, Window};
 use crate::storage::log::payload;
 use crate::storage::state::apply_backlog::ApplyBacklog;
+use crate::storage::state::lowering::lower;
 use crate::storage::state::pending_proposals::PendingProposals;
 
 /// The [`Window`] of uncommitted entries. Other proposals gather meanwhile for the next entry: with

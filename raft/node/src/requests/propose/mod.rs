@@ -29,7 +29,6 @@ pub(crate) mod byte_window;
 pub(crate) mod forwarder;
 pub(crate) mod key_check;
 mod lineage;
-mod lowering;
 pub(crate) mod manager_window;
 pub(crate) mod pacing;
 pub(crate) mod router;

@@ -24,6 +24,8 @@ pub(crate) struct AppliedState {
     pub(crate) size_bytes: u64,
     /// The stored feature level.
     pub(crate) feature_level: Option<u32>,
+    /// The last entry that may have a command which the release before cannot read.
+    pub(crate) last_new_command: Option<u64>,
     /// The stored memory of the smallest voter.
     pub(crate) voter_memory_bytes: Option<u64>,
     /// The amount of memory that buffers are sized by.

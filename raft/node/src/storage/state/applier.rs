@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 use planted_bugs::planted;
 use raft_log::{LastApplied, VerifiedCheckpoint};
 use raft_state::{
-    ApplyResult, ClusterSetting, CommandId, Event, Outcome, Revision, SequencedCommand, StateDelta,
-    StateImage, WatchCache,
+    ApplyResult, ClusterSetting, CommandId, Event, OLDEST_LEVEL, Outcome, Revision,
+    SequencedCommand, StateDelta, StateImage, WatchCache,
 };
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
@@ -30,6 +30,7 @@ use crate::storage::state::checkpoint::{Checkpoint, Checkpoints};
 use crate::storage::state::hash_history::HashHistory;
 use crate::storage::state::health::StateHealth;
 use crate::storage::state::history_pruner::HistoryPruner;
+use crate::storage::state::lowering::is_new;
 use crate::storage::state::pending_proposals::PendingProposals;
 use crate::storage::state::removed_ids::RemovedIds;
 use crate::storage::state::replica::{AppliedCommands, IsSkipped, Replica};
@@ -98,6 +99,8 @@ pub(crate) struct Applier {
     to_compact: Option<Revision>,
     /// Whether history was to be erased while the files were damaged.
     owes_erasure: bool,
+    /// See [`AppliedState::last_new_command`].
+    last_new_command: Option<u64>,
 }
 
 impl Applier {
@@ -109,7 +112,14 @@ impl Applier {
         published: Published,
         listeners: ApplyListeners,
     ) -> Self {
+        // The entries that are in the loaded state are not read again.
+        let level =
+            replica.state.snapshot().cluster_metadata().setting(ClusterSetting::FeatureLevel);
+        let loaded = replica.position.last_log_id.map(|id| id.index);
+        let last_new_command = if level > Some(OLDEST_LEVEL) { loaded } else { None };
+
         let mut applier = Self {
+            last_new_command,
             replica,
             repaired: None,
             pruner: HistoryPruner::new(files.storage.clone(), files.health.clone()),
@@ -187,6 +197,9 @@ impl Applier {
         let AppliedCommands { commands, proposals, mut result } =
             self.replica.apply(entry, boot, &self.listeners.is_skipped)?;
         self.write(&result.delta)?;
+        if commands.iter().any(|sequenced| is_new(&sequenced.command)) {
+            self.last_new_command = Some(id.index);
+        }
 
         self.listeners.hash_history.push(id.index, self.replica.hash());
         self.report(&id, Some((&commands, &result)));
@@ -394,6 +407,7 @@ impl Applier {
             epoch: snapshot.epoch(),
             size_bytes: state.size_bytes(),
             feature_level: metadata.setting(ClusterSetting::FeatureLevel),
+            last_new_command: self.last_new_command,
             voter_memory_bytes: metadata.setting(ClusterSetting::VoterMemory),
             buffer_memory_bytes: metadata.buffer_memory_bytes(),
             hash: self.replica.hash(),

@@ -8,6 +8,7 @@ pub(crate) mod checkpoint;
 pub(crate) mod hash_history;
 pub(crate) mod health;
 mod history_pruner;
+pub(crate) mod lowering;
 pub(crate) mod machine;
 pub(crate) mod pending_proposals;
 pub(crate) mod proposal;

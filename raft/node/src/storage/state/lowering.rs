@@ -1,12 +1,22 @@
-//! Lowering: the leader keeps commands out of the log that the release before cannot read, while the
-//! cluster is at its feature level. A proposer may not have heard yet that the level has fallen.
+//! The commands that the release before cannot read, and their lowering to ones that it can.
+//!
+//! The leader lowers proposals while the cluster is at that release's feature level: a proposer may
+//! not have heard yet that the level has fallen.
 
 use bytes::Bytes;
 use raft_log::codec;
 use raft_state::{Command, SequencedCommand};
 
+/// Whether the release before lacks this command.
+pub(super) fn is_new(command: &Command) -> bool {
+    match command {
+        Command::Attributed(_, inner) | Command::Conditional(_, inner) => is_new(inner),
+        _ => matches!(command, Command::IdentifiedSince(..)),
+    }
+}
+
 /// A proposal with only such commands as the release before has.
-pub(super) fn lower(encoded: &Bytes) -> Bytes {
+pub(crate) fn lower(encoded: &Bytes) -> Bytes {
     let Ok(mut commands) = codec::decode::<Vec<SequencedCommand>>("a proposal", encoded) else {
         return encoded.clone();
     };
