@@ -120,6 +120,18 @@ static SCENARIOS: &[Scenario] = &[
     Scenario { bug: Bug::UndoForgetsDependents, workloads: &["undo"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::RestoreHidesGap, workloads: &["restore"], nemeses: &[], length: SHORT },
     Scenario { bug: Bug::RestoreOvershoots, workloads: &["restore"], nemeses: &[], length: LONG },
+    Scenario {
+        bug: Bug::StateDamageFences,
+        workloads: &["set"],
+        nemeses: &["damaged-states"],
+        length: SHORT,
+    },
+    Scenario {
+        bug: Bug::UncommittedChangeAcknowledged,
+        workloads: &["set"],
+        nemeses: &["member-update"],
+        length: SHORT,
+    },
 ];
 
 /// Creates a site for a number of masters and a seed.
@@ -141,6 +153,7 @@ pub async fn run(
         None => {
             let is_beyond = |scenario: &Scenario| {
                 scenario.workloads.iter().any(|name| workloads::BEYOND_SAMPLE.contains(name))
+                    || scenario.nemeses.iter().any(|name| nemeses::BEYOND_SAMPLE.contains(name))
             };
             SCENARIOS
                 .iter()

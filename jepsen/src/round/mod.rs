@@ -98,7 +98,7 @@ impl Round {
         property: &'static str,
         check: impl Future<Output = anyhow::Result<()>>,
     ) {
-        self.expect_of("expectations", property, check).await;
+        self.expect_of("expectations", property, Box::pin(check)).await;
     }
 
     /// As [`Self::expect`], for the checker of this name.

@@ -13,6 +13,9 @@ const WORLDS: u64 = 30;
 const SCRIPTED: u64 = 15;
 /// Worlds under lasting conditions: always the same few, for each is long.
 const LASTING: u64 = 8;
+/// Worlds with flipped bits, and with changes of members: each takes about a second.
+const DAMAGED: u64 = 8;
+const CHANGED: u64 = 3;
 
 fn real() -> WorldKind<'static> {
     WorldKind::Real(Path::new(env!("CARGO_BIN_EXE_sim")))
@@ -64,6 +67,16 @@ fn real_worlds_survive_lost_restored_and_full_disks() {
 }
 
 #[test]
+fn real_worlds_survive_flipped_bits_beside_other_faults() {
+    survive_in("damage", DAMAGED);
+}
+
+#[test]
+fn real_worlds_keep_acknowledged_changes_of_members() {
+    survive_in("member-changes", CHANGED);
+}
+
+#[test]
 fn real_worlds_fail_over_in_time_on_a_lan() {
     survive("failover");
 }
@@ -79,12 +92,16 @@ fn real_worlds_make_progress_under_lasting_conditions() {
 }
 
 fn survive(script: &str) {
+    survive_in(script, SCRIPTED);
+}
+
+fn survive_in(script: &str, worlds: u64) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let overrides = &PlanOverrides { script: Some(script.to_owned()), ..PlanOverrides::default() };
     let sweep = Sweep {
         kind: real(),
         from: 1,
-        seeds: SCRIPTED,
+        seeds: worlds,
         until: None,
         threads,
         bug: None,
@@ -94,7 +111,7 @@ fn survive(script: &str) {
     let result = sweep.run();
     println!("{} worlds, {} writes", result.worlds, result.totals.writes);
     assert_eq!(result.failed, None, "replay it: ./x sim --script {script} SEED");
-    assert!(result.worlds == SCRIPTED && result.totals.writes > result.worlds * 20);
+    assert!(result.worlds == worlds && result.totals.writes > result.worlds * 20);
 }
 
 #[test]

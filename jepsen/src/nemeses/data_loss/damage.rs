@@ -268,7 +268,7 @@ async fn is_settled(round: &Round) -> bool {
     let at_level = async {
         for index in 0..round.cluster.masters() {
             while round.cluster.status(index).await.unwrap_or_default()["clusterLevel"].as_u64()
-                <= Some(PREVIOUS_LEVEL.into())
+                <= Some(PREVIOUS_LEVEL)
             {
                 sleep(POLL).await;
             }

@@ -34,8 +34,7 @@ pub(crate) struct Maintained {
     pub(crate) log_cache: CacheTrimmer,
     pub(crate) retention: LogRetention,
     pub(crate) files: StateFiles,
-    /// `None` where the disk is simulated.
-    pub(crate) scrubber: Option<Scrubber>,
+    pub(crate) scrubber: Scrubber,
 }
 
 /// Creates the responder to the leader's consistency checks, and starts to watch the free disk
@@ -74,16 +73,16 @@ pub(crate) fn start(
     tokio::spawn(snapshot_policy::run(context.clone(), log_size, retention, files.health.clone()));
     tokio::spawn(watch_progress::run(reader, applied));
     tokio::spawn(log_cache.run());
-    if let Some(scrubber) = scrubber {
+    if let Some(state) = scrubber.state.clone() {
         let reclaimer = Reclaimer {
             context: context.clone(),
-            state: scrubber.state.clone(),
+            state,
             files,
             disk_space: responder.disk_space.clone(),
         };
         tokio::spawn(reclaimer.run(reclaim_requests));
-        tokio::spawn(scrubber.run());
     }
+    tokio::spawn(scrubber.run());
     let checker =
         ConsistencyChecker { raft, peers, store: store.clone(), status: status.clone(), responder };
     tokio::spawn(checker.run());

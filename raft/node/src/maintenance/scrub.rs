@@ -16,6 +16,7 @@ use raft_state::HashScrub;
 
 use crate::config::Scrub;
 use crate::environment::exit::Exit;
+use crate::environment::simulation;
 use crate::node::metrics::{Metrics, increment};
 use crate::repair::damage::DamageReporter;
 use crate::storage::log::disk::LogDisk;
@@ -35,7 +36,8 @@ pub(crate) struct Scrubber {
     /// This member's data directory.
     pub(crate) directory: PathBuf,
     pub(crate) log: Arc<LogDisk>,
-    pub(crate) state: Arc<StateStore>,
+    /// `None` where the disk is simulated. Only the log is checked then.
+    pub(crate) state: Option<Arc<StateStore>>,
     pub(crate) reader: Arc<StateReader>,
     pub(crate) files: StateFiles,
     pub(crate) metrics: Arc<Metrics>,
@@ -63,6 +65,9 @@ impl Scrubber {
 
     /// Reads all data once, and returns whether it is sound. A failure in one part skips no other.
     async fn pass(&self) -> bool {
+        let Some(database) = &self.state else {
+            return self.judge(self.check_log().await, |why| self.damage.report(why));
+        };
         let log = async {
             self.check_wal(self.directory.join("log/rocksdb")).await?;
             self.check_log().await
@@ -75,7 +80,7 @@ impl Scrubber {
         let health = &self.files.health;
         let generation = health.readable_generation();
         let state = async {
-            self.check_state().await?;
+            self.check_state(database).await?;
             self.check_checkpoint().await
         };
         // Files that a repair has replaced meanwhile no longer matter.
@@ -98,11 +103,11 @@ impl Scrubber {
         false
     }
 
-    async fn check_state(&self) -> io::Result<()> {
-        let state = self.state.clone();
+    async fn check_state(&self, database: &Arc<StateStore>) -> io::Result<()> {
+        let state = database.clone();
         self.check_wal(run_blocking(move || state.directory()).await?).await?;
 
-        let state = self.state.clone();
+        let state = database.clone();
         let mut position = raft_log::ScanPosition::default();
         self.read_pieces(move || {
             state.scan(&mut position, PIECE_BYTES).map(|piece| (piece.bytes, piece.is_last))
@@ -217,5 +222,5 @@ fn in_snapshot(error: io::Error, path: &Path) -> io::Error {
 async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> io::Result<T> {
-    Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::other)??)
+    simulation::run_blocking(move || Ok(work()?)).await
 }

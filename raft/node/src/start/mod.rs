@@ -295,17 +295,17 @@ impl Core {
         let (damage, damage_reports) = damage::reports();
         let retention = LogRetention::default();
         let files = machine.files();
-        let scrubber = database.map(|state| Scrubber {
+        let scrubber = Scrubber {
             config: config.scrub,
             directory: config.data_dir.clone(),
             log: log.disk(),
-            state,
+            state: database,
             reader: reader.clone(),
             files: files.clone(),
             metrics: shared.metrics.clone(),
             damage: damage.clone(),
             exit: shared.hooks.exit.clone(),
-        });
+        };
         let maintained = Maintained {
             log_size: log.size(),
             log_cache: log.cache_trimmer(),

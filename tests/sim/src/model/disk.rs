@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
-use raft_state::object_history::{HistoryTable, Rows};
+use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::BoxFuture;
 use raft_state::{Revision, RevisionKey};
 
@@ -39,20 +39,25 @@ impl History for StateFiles {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
-    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
         Box::pin(async move {
             self.clock.sleep(200).await;
-            self.with(|checkpoint| walk_back(&later, revision, |at| checkpoint.state.version(at)))
+            Ok(self
+                .with(|checkpoint| walk_back(&later, revision, |at| checkpoint.state.version(at))))
         })
     }
 
-    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
+    fn page(
+        &self,
+        first: RevisionKey,
+        max: usize,
+    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.
             self.clock.sleep(200).await;
             let page = self.with(|checkpoint| checkpoint.state.page(first, max.min(16)));
             self.clock.sleep(200).await;
-            page
+            Ok(page)
         })
     }
 }

@@ -1,13 +1,14 @@
 //! The simulated environment of a process: its machine's disk and files, and the network of the
 //! world.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fs, io};
 
 use raft_node::environment::{
     AppliedEntry, BoxFuture, Environment, OpenedStorage, PeerHandler, PeerRequest, PeerResponse,
+    StateStorage,
 };
 use raft_state::{ApplyResult, Keyring, SequencedCommand, Snapshot, StateDelta};
 use tokio::runtime::Handle;
@@ -93,9 +94,19 @@ impl Environment for SimulatedEnvironment {
 
         self.disk.lock().unwrap_or_else(PoisonError::into_inner).verify()?;
         let recovered = self.disk.lock().unwrap_or_else(PoisonError::into_inner).recover();
-        let (state, applied) = self.files.recover().load(keyring)?;
+        let storage: Arc<dyn StateStorage> = self.files.clone();
+        let loaded = self.files.recover().load(keyring);
+        let state = loaded.map(|(state, applied)| (storage, state, applied));
         let log = Box::new(LogWriter::open(self.disk.clone(), self.crash_points.clone()));
-        Ok(OpenedStorage { log, recovered, storage: self.files.clone(), state, applied })
+        Ok(OpenedStorage { log, recovered, state })
+    }
+
+    fn replace_state(
+        &self,
+        checkpoint: Option<&Path>,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<(), raft_log::Error> {
+        self.files.replace_closed(checkpoint, keyring)
     }
 
     fn listen(&self, port: PeerHandler) {

@@ -79,6 +79,10 @@ fn disk_loss(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
 /// Bits flip in states and logs, beside dead members, full disks and other flipped bits.
 fn damage(rng: &mut Rng, plan: &mut Plan) -> Vec<ScheduledFault> {
     plan.settings.members = [1, 3, 3, 3, 3, 3, 5][rng.index(7)];
+    if plan.settings.members == 1 {
+        // Its log is its only source of a state.
+        plan.settings.limits = raft_node::Limits::default();
+    }
     plan.settings.scrub.every = Duration::from_millis(rng.between(200, 1_500));
     prepare_disk_faults(rng, plan);
     disk_loss::schedule::draw_damage(rng)

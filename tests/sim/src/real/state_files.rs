@@ -9,7 +9,7 @@ use planted_bugs::planted;
 use raft_log::{Error, LastApplied, OnUnreadable, VerifiedCheckpoint};
 use raft_node::environment::StateStorage;
 use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
-use raft_state::object_history::{HistoryTable, Rows};
+use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::BoxFuture;
 use raft_state::{Keyring, Revision, RevisionKey, State, StateDelta};
 
@@ -65,11 +65,17 @@ fn damaged(detail: &str) -> Error {
 pub struct Checkpoints(Mutex<BTreeMap<u64, AppliedState>>);
 
 impl Checkpoints {
-    fn add(&self, state: AppliedState) -> u64 {
+    fn write(&self, state: AppliedState, path: &Path) -> Result<(), Error> {
         let mut states = lock(&self.0);
         let number = states.len() as u64;
         states.insert(number, state);
-        number
+        let file = |source| Error::File { path: path.to_owned(), source };
+        fs::create_dir_all(path).map_err(file)?;
+        fs::write(path.join(NAME), number.to_string()).map_err(file)?;
+        for name in REST {
+            fs::write(path.join(name), format!("{name} of {number}")).map_err(file)?;
+        }
+        Ok(())
     }
 
     fn read(&self, path: &Path) -> Result<AppliedState, Error> {
@@ -187,6 +193,19 @@ impl StateFiles {
         self.crash();
     }
 
+    /// Replaces the files with a verified checkpoint, or with an empty state, while they are not open.
+    pub(super) fn replace_closed(
+        &self,
+        checkpoint: Option<&Path>,
+        keyring: Arc<dyn Keyring>,
+    ) -> Result<(), Error> {
+        let state =
+            checkpoint.map(|path| self.checkpoints.read(path)).transpose()?.unwrap_or_default();
+        state.load(keyring)?;
+        self.replace(state);
+        Ok(())
+    }
+
     /// Flushes the buffers.
     pub fn flush_buffers(&self) {
         if self.crash_points.was_killed() {
@@ -201,20 +220,26 @@ impl History for StateFiles {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
-    ) -> BoxFuture<'_, Option<Vec<StoredVersion>>> {
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
         Box::pin(async move {
             self.clock.sleep(200).await;
-            walk_back(&later, revision, |at| lock(&self.written).image.version(at))
+            self.read_tables().map_err(|error| Unreadable(error.to_string()))?;
+            Ok(walk_back(&later, revision, |at| lock(&self.written).image.version(at)))
         })
     }
 
-    fn page(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, ChangePage> {
+    fn page(
+        &self,
+        first: RevisionKey,
+        max: usize,
+    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.
             self.clock.sleep(200).await;
+            self.read_tables().map_err(|error| Unreadable(error.to_string()))?;
             let page = lock(&self.written).image.page(first, max.min(16));
             self.clock.sleep(200).await;
-            page
+            Ok(page)
         })
     }
 }
@@ -267,14 +292,12 @@ impl StateStorage for StateFiles {
         let mut state = self.recover();
         state.image = stale.unwrap_or(state.image);
         let applied = state.applied.clone();
-        let number = self.checkpoints.add(state);
-        let file = |source| Error::File { path: path.to_owned(), source };
-        fs::create_dir(path).map_err(file)?;
-        fs::write(path.join(NAME), number.to_string()).map_err(file)?;
-        for name in REST {
-            fs::write(path.join(name), format!("{name} of {number}")).map_err(file)?;
-        }
+        self.checkpoints.write(state, path)?;
         Ok(applied)
+    }
+
+    fn write_empty(&self, path: &Path) -> Result<(), Error> {
+        self.checkpoints.write(AppliedState::default(), path)
     }
 
     fn inspect(&self, path: &Path) -> Result<LastApplied, Error> {

@@ -24,7 +24,10 @@ const CRASH_UNNOTICED_US: u64 = 1_500_000;
 fn damage_states(injector: &mut Injector, rng: &mut Rng) -> Vec<u64> {
     let mut ids = some_machines(injector, rng);
     let sound = injector.sound();
-    ids.retain(|id| sound.contains_key(id));
+    // A member that has just joined has no standing yet, and would be fenced.
+    ids.retain(|id| {
+        sound.contains_key(id) && injector.machine(*id).directory.join("standing").exists()
+    });
     for id in &ids {
         injector.machine(*id).files.damage();
         injector.world.record(*id, "has a damaged state", 0, 0);
