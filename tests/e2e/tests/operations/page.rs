@@ -171,7 +171,7 @@ fn as_tenant(page: &mut Browser, cluster: &Cluster) -> Result<()> {
     page.value(
         "performance.clearResourceTimings(); location.hash = '#/o/core/v1/secrets/shop/key'",
     )?;
-    page.wait_for_text(&["Secret in shop", "The values are hidden"])?;
+    page.wait_for_text(&["Secret in shop", "Opaque", "The values are hidden"])?;
     assert!(!page.text()?.contains("c3dvcmRmaXNo"));
     let asked = "performance.getEntriesByType('resource').map((it) => it.name).filter((it) => it.includes('/secrets/'))";
     page.wait_for(&format!("{asked}.length > 1"))?;

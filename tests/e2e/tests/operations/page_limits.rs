@@ -113,7 +113,12 @@ fn filter_and_address(page: &mut Browser) -> Result<()> {
     page.wait_for(&only_the_last)?;
 
     press(page, "/ Escape")?;
-    page.wait_for(&format!("{ROWS}.length === 500 && location.hash === '{MAPS}'"))
+    page.wait_for(&format!("{ROWS}.length === 500 && location.hash === '{MAPS}'"))?;
+
+    go(page, "#/history/big")?;
+    page.wait_for_text(&["no such view"])?;
+    go(page, MAPS)?;
+    page.wait_for(&format!("{ROWS}.length === 500"))
 }
 
 /// A row stays where it is while the object with this number is replaced, and after a visit.

@@ -42,7 +42,12 @@ pub(super) fn of(members: &[MemberReport]) -> Vec<QuorumPeriod> {
     contacts.sort_by_key(|contact| (contact.term, contact.from_ms));
 
     let mut periods: Vec<QuorumPeriod> = Vec::new();
-    for contact in contacts {
+    for contact in &contacts {
+        // A member that was paused or cut off still gets heartbeats of a term that is over.
+        if contacts.iter().any(|other| other.term > contact.term && other.from_ms < contact.from_ms)
+        {
+            continue;
+        }
         let is_exact = is_exact(contact.from_ms);
         let outage_ms = periods.last().map(|last| (contact.from_ms - last.until_ms).max(0));
         // Within a term, the silence of a minority is no sign of an outage.
@@ -113,6 +118,13 @@ mod tests {
         assert_eq!(periods(&[cut_off(), voter(0, &[(1, 1, 60)]), silent()]), [(1, None, true)]);
         let restarted = voter(50, &[(1, 51, 60)]);
         assert_eq!(periods(&[cut_off(), restarted, silent()]), [(1, None, false)]);
+    }
+
+    #[test]
+    fn late_heartbeats_of_an_earlier_term_make_no_outage() {
+        let paused = voter(0, &[(1, 1, 9), (1, 26, 26), (2, 27, 60)]);
+        let other = || voter(0, &[(1, 1, 10), (2, 11, 60)]);
+        assert_eq!(periods(&[paused, other(), other()]), [(1, None, true), (11, Some(1), true)]);
     }
 
     #[test]

@@ -15,6 +15,10 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const CONTACT_INTERVAL: Duration = Duration::from_millis(50);
 /// The time of one contact, computed twice from its age, differs by no more than this.
 const ROUNDING: Duration = Duration::from_millis(5);
+/// A longer gap between two readings means that this process was paused.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// For this long after a pause, heartbeats may be old ones from the sockets' buffers.
+const STALE_AFTER_PAUSE: Duration = Duration::from_millis(500);
 
 pub(super) fn now_ms() -> i64 {
     trireme_process::clock::now_us() / 1000
@@ -47,11 +51,15 @@ pub(super) async fn run(
 /// Records the contact with a quorum for as long as the member and the history exist.
 pub(super) async fn record_contacts(node: Weak<Node>, history: Weak<History>) {
     let mut latest: Option<Instant> = None;
+    let mut checked = Instant::now();
     loop {
         tokio::time::sleep(CONTACT_INTERVAL).await;
         let (Some(node), Some(history)) = (node.upgrade(), history.upgrade()) else { return };
         // Read first, so that a pause of this thread cannot make an old contact look new.
         let now = Instant::now();
+        if now - std::mem::replace(&mut checked, now) > PAUSE_MIN {
+            latest = Some(now + STALE_AFTER_PAUSE);
+        }
         let Some(at) = node.quorum_silence().and_then(|age| now.checked_sub(age)) else { continue };
         if latest.is_some_and(|latest| at <= latest + ROUNDING) {
             continue;

@@ -2,8 +2,8 @@
 
 // A browser opens six connections to `kubectl proxy`, for all its tabs. This leaves half of them.
 const REQUESTS_MAX = 3;
-// A request is given up after this silence, so that the next one may reach another master.
-const SILENCE_MS = 10000;
+// A request is given up after this silence, so that the next one may reach another master. A master itself waits 10 s for a node.
+const SILENCE_MS = 15000;
 
 // `code` is the HTTP status, or 0 without an answer.
 export class ApiError extends Error {

@@ -37,8 +37,10 @@ function first(screen) {
   return [];
 }
 
-function viewOf({ view }) {
+function viewOf({ view, rest }) {
   const unknown = () => [h("div", { class: "note" }, "The page has no such view. Choose one from the menu.")];
+  const namesObject = view === "o" || (view === "history" && rest.length === 3);
+  if (rest.length && !namesObject) return unknown;
   return view === "" ? first : view === "o" ? object : VIEWS.find(([name]) => name === view)?.[2] ?? unknown;
 }
 
@@ -55,8 +57,9 @@ function drawBar({ view, rest }, health) {
 function drawMark() {
   const { troubled, isSettled } = sources;
   const old = troubled.filter((source) => source.isLoaded);
-  const refused = troubled.filter((source) => source.error?.code === 403);
-  const reasons = troubled.filter((source) => !refused.includes(source)).map(({ error }) => error?.message ?? "The master does not answer.");
+  const refused = troubled.filter((source) => !source.isLate && source.error.code === 403);
+  const reasonOf = ({ isLate, error }) => (isLate ? "The master does not answer." : error.message);
+  const reasons = troubled.filter((source) => !refused.includes(source)).map(reasonOf);
   if (refused.length) {
     const more = refused.length > 1 ? ` (and ${refused.length - 1} more)` : "";
     reasons.push(`You may not see this: ${refused[0].error.message}${more}. Try another namespace, or ask an administrator for a role.`);

@@ -46,13 +46,15 @@ function logs({ place: { params }, sources }, pod) {
     h("pre", { class: "log", tabindex: "0", "data-read-at": source?.isLoaded && source.readAt }, text));
 }
 
-function facts(screen, object) {
+function facts(screen, { columns, rows: [{ cells, object }] }, isSecret) {
   const { metadata } = object;
+  const cell = (name) => String(cells[columns.findIndex((column) => column.name === name)]);
   const labels = Object.entries(metadata.labels || {}).map(([key, value]) => [badge(`${key}=${value}`), " "]);
   const owners = (metadata.ownerReferences || []).flatMap((owner) => [ownerLink(screen, owner, metadata.namespace), " "]);
   const node = (name) => name && h("a", { href: hrefOf({ version: "v1", plural: "nodes" }, { name }) }, name);
   const rows = [["Created", `${age(metadata.creationTimestamp)} ago`], ["Revision", metadata.resourceVersion], ["Labels", labels.length ? labels.flat() : null], ["Owner", owners.length ? owners : null]];
   if (isPod(object)) rows.push(["Phase", object.status?.phase], ["Node", node(object.spec.nodeName)], ["Address", object.status?.podIP]);
+  if (isSecret) rows.push(["Type", cell("Type")], ["Keys", cell("Data")]);
   if (metadata.deletionTimestamp) rows.push(["Leaving since", clock(Date.parse(metadata.deletionTimestamp))]);
   return h("dl", { class: "facts" }, rows.filter(([, value]) => value).flatMap(([key, value]) => [h("dt", {}, key), h("dd", {}, value)]));
 }
@@ -167,7 +169,7 @@ export function show(screen) {
   const events = uid && sources.list(pathOf(EVENTS, namespace), { fieldSelector: `involvedObject.uid=${uid}`, includeObject: "Object" });
   const labelSelector = selectorOf(screen, resource, source.value);
   return [...head,
-    h("div", { class: "grid" }, card("About", {}, facts(screen, object)),
+    h("div", { class: "grid" }, card("About", {}, facts(screen, source.value, isSecret)),
       isPod(object) && [scheduler(object, (events.value?.rows ?? []).map((row) => row.object)), containers(object)], conditions(object)),
     isPod(object) && logs(screen, object),
     labelSelector ? listCard(PODS, sources.list(pathOf(PODS, namespace), { labelSelector }), { limit: RELATED_MAX }) : null,
