@@ -39,6 +39,11 @@ const ADMINISTRATORS: &str = "system:masters";
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
 /// The total size of a request's headers. Go's servers take 1 MB.
 const HEADERS_MAX: u32 = 1 << 20;
+/// What a client may send on a stream before the member has read it.
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+/// h2 closes a connection whose unread frames, at 256 bytes each, fill half of this window. A
+/// renewal has as few as 7 bytes, and a client may fill a stream's window with them.
+const CONNECTION_WINDOW_BYTES: u32 = 80 * STREAM_WINDOW_BYTES;
 /// How long a connection of HTTP/1.1 may be silent between two requests. etcd sets no limit, and a
 /// client whose pool keeps connections for minutes must not find them closed.
 const SILENCE_MAX: Duration = Duration::from_secs(3600);
@@ -154,8 +159,8 @@ fn http_server(calls: CallExecutor, streams_max: u32) -> Builder<CallExecutor> {
         .max_concurrent_streams(streams_limit)
         .max_pending_accept_reset_streams(Some(1 << 16))
         .max_local_error_reset_streams(None)
-        .initial_stream_window_size(1 << 20)
-        .initial_connection_window_size(8 << 20)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_header_list_size(HEADERS_MAX)
         .keep_alive_interval(Duration::from_secs(30));
     builder
@@ -195,6 +200,39 @@ mod tests {
         };
         let limit = settings.chunks(6).find_map(|setting| setting.strip_prefix(&[0, 3]))?;
         Some(u32::from_be_bytes(limit.try_into().unwrap()))
+    }
+
+    #[tokio::test]
+    async fn a_window_full_of_unread_renewals_closes_no_connection() {
+        const RENEWAL: [u8; 7] = [0, 0, 0, 0, 2, 8, 1];
+        let frame = |kind: u8, flags: u8, stream: u8, payload: &[u8]| {
+            let length = u8::try_from(payload.len()).unwrap();
+            [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
+        };
+        let mut sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+        // Settings, their acknowledgement, and the headers of `POST /`.
+        sent.extend([frame(4, 0, 0, &[]), frame(4, 1, 0, &[])].concat());
+        sent.extend(frame(1, 4, 1, &[0x83, 0x86, 0x84]));
+        sent.extend(frame(0, 0, 1, &RENEWAL).repeat(STREAM_WINDOW_BYTES as usize / RENEWAL.len()));
+        sent.extend(frame(6, 0, 0, b"the end."));
+
+        let (mut client, socket) = tokio::io::duplex(sent.len());
+        let never_reads = service_fn(|request: Request<Incoming>| async move {
+            let _unread = request;
+            std::future::pending::<Result<http::Response<String>, Infallible>>().await
+        });
+        let builder = http_server(CallExecutor::default(), u32::MAX);
+        let pong = async {
+            client.write_all(&sent).await.unwrap();
+            let mut received = Vec::new();
+            while !received.windows(8).any(|bytes| bytes == b"the end.") {
+                assert_ne!(client.read_buf(&mut received).await.unwrap(), 0, "it was closed");
+            }
+        };
+        tokio::select! {
+            () = pong => {}
+            end = builder.serve_connection(TokioIo::new(socket), never_reads) => panic!("{end:?}"),
+        }
     }
 
     /// h2 has a fixed bound on the resets that it remembers only while it announces no limit.
