@@ -1,6 +1,7 @@
 """An HTTP proxy with a login, which can hold back, delay or drop what either side sends. Every tunnel leads to one master."""
 
 import base64
+import math
 import queue
 import socket
 import threading
@@ -24,6 +25,8 @@ class Proxy:
         self.responses.set()
         # The seconds that the master's next bytes take.
         self.delay: Callable[[], float] = lambda: 0
+        # It calls `silence` once, when it has relayed so many.
+        self.silence_after_bytes = math.inf
         self._silenced_tunnels = 0
         threading.Thread(target=self._accept, daemon=True).start()
 
@@ -71,6 +74,9 @@ class Proxy:
         for data, due in iter(line.get, (b"", 0)):
             time.sleep(max(due - time.monotonic(), 0))
             self.responses.wait()
+            if self.relayed_bytes > self.silence_after_bytes:
+                self.silence_after_bytes = math.inf
+                self.silence()
             if number > self._silenced_tunnels:
                 self.relayed_bytes += len(data)
                 client.sendall(data)

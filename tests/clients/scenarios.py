@@ -53,6 +53,22 @@ def port_of(address: str) -> int:
     return int(address.rpartition(":")[2])
 
 
+def followers() -> list[Any]:
+    cluster = json.loads(run("kubectl", "get", "--raw", "/trireme/cluster"))
+    return [member for member in cluster["members"] if not member["report"]["leads"]]
+
+
+@contextmanager
+def cut_from_peers(member: Any) -> Iterator[None]:
+    rule = f"tcp dport {port_of(member['peerAddress'])} drop"
+    run("nft", f"table inet cut {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}")
+    try:
+        yield
+    finally:
+        run("nft", "delete table inet cut")
+        wait_for("all masters", lambda: run("etcdctl", "endpoint", "health") is not None)
+
+
 def put(key: str) -> str:
     """Returns the revision."""
     return str(json.loads(run("etcdctl", "put", key, "value", "--write-out=json"))["header"]["revision"])
@@ -384,20 +400,40 @@ class Scenarios(unittest.TestCase):
         with self.within_a_failover():
             self.assertRegex(waiter.receive(), r"^\d+$")
 
+    def test_a_long_list_has_each_key_once_after_a_move(self) -> None:
+        client, proxy = self.behind_proxy()
+        for number in range(50):
+            run("etcdctl", "put", f"{self.name}/{number}", "x" * 100_000)
+        proxy.silence_after_bytes = proxy.relayed_bytes + 2_500_000
+        self.assertEqual(client("count", f"{self.name}/"), "50")
+        self.assertGreater(proxy.tunnels, 1)
+
     def test_a_master_that_hears_no_leader_is_left(self) -> None:
-        cluster = json.loads(run("kubectl", "get", "--raw", "/trireme/cluster"))
-        cut, other = [member for member in cluster["members"] if not member["report"]["leads"]]
+        cut, other = followers()
         proxy = Proxy(port_of(cut["apiAddress"]))
         client = self.session(KUBECONFIG=save(kubeconfig({"proxy-url": proxy.url})))
         proxy.master_port = port_of(other["apiAddress"])
 
-        rule = f"tcp dport {port_of(cut['peerAddress'])} drop"
-        run("nft", f"table inet cut {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}")
-        self.addCleanup(wait_for, "all masters", lambda: run("etcdctl", "endpoint", "health") is not None)
-        self.addCleanup(run, "nft", "delete table inet cut")
-        with self.within_a_failover():
+        with cut_from_peers(cut), self.within_a_failover():
             self.assertRegex(client("put", self.name), r"^\d+$")
         self.assertEqual(client("version", self.name), "1")
+
+    def test_calls_alone_end_an_outage(self) -> None:
+        cut, _ = followers()
+        client = self.client(TRIREME_MASTERS=cut["apiAddress"])
+        with cut_from_peers(cut):
+            self.assertEqual(client("outage"), "ok")
+            # The signs of life go on for 3 s after their last use.
+            time.sleep(5)
+        wait_for("a master", lambda: client("put", self.name) and client("has-master") == "true")
+
+    def test_slow_answers_do_not_delay_a_later_renewals_repetition(self) -> None:
+        client, proxy = self.behind_proxy(5)
+        proxy.delay = lambda: 1.4
+        self.assertEqual(client("wait", timeout=5), "gave-up")
+        proxy.delay = lambda: 0
+        proxy.silence()
+        self.assertEqual(client("wait", timeout=7), "gave-up")
 
     def test_slow_answers_end_no_session(self) -> None:
         client, proxy = self.behind_proxy(5)

@@ -10,7 +10,7 @@ from common import TREE, run
 from packages import publish
 
 PROBES = TREE / "tests/clients/probes"
-FAULTS = ["kill", "pause", "cut", "cut-from-peers"]
+FAULTS = ["pause", "cut", "cut-from-peers", "kill"]
 # At a leader, and as many at a follower.
 TRIALS = 10
 # The modules whose versions of client-go and of etcd's client the probes take.
@@ -42,7 +42,7 @@ def measure(fault: str) -> str:
 
 
 def test() -> None:
-    # Each fault has its own cluster, which is idle for most of the time: it waits for etcd's client.
-    with ThreadPoolExecutor(len(FAULTS)) as pool:
+    # Each fault has its own cluster, which is idle for half of the time: only etcd's client still waits.
+    with ThreadPoolExecutor((os.cpu_count() or 1) + 1) as pool:
         for table in pool.map(measure, FAULTS):
             print(table)

@@ -96,8 +96,11 @@ func (f *failover) failOver(failed *connection, reason error) {
 func (f *failover) recordAnswer(conn *connection, later []*attempt) {
 	f.mutex.Lock()
 	defer f.mutex.Unlock()
-	conn.recordAnswer(time.Now())
+	now := time.Now()
+	conn.recordAnswer(now)
 	if !conn.isFit() {
+		// Only a sign of life shows that it has a leader again.
+		f.askLocked(conn, f.patience.get(now), callWaiter)
 		return
 	}
 	if slices.ContainsFunc(later, func(a *attempt) bool { return a.conn == f.current }) {

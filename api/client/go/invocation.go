@@ -130,7 +130,7 @@ func (in *invocation) begin(ctx context.Context) {
 	in.trust = trustCheck{masters: len(f.masters)}
 	in.superviseAt = now.Add(patience/2 + byteTime*time.Duration(proto.Size(in.request)))
 	if deadline, _ := ctx.Deadline(); in.method == renewalMethod {
-		in.overdueAt = now.Add(max(deadline.Sub(now)/2, 2*patience))
+		in.overdueAt = now.Add(deadline.Sub(now) / 2)
 	}
 }
 

@@ -7,9 +7,12 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"slices"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pb "trireme/client/triremev1"
@@ -85,8 +88,8 @@ func (c *Client) list(ctx context.Context, prefix string) (entries []*pb.Entry, 
 	if hasEnded(ctx) {
 		return nil, 0, contextError(ctx, nil)
 	}
-	err = c.resume(ctx, listMethod, &pb.ListRequest{Keys: withPrefix(prefix)}, func(stream grpc.ClientStream) error {
-		entries = nil
+	request := &pb.ListRequest{Keys: withPrefix(prefix)}
+	err = c.resume(ctx, listMethod, request, func(stream grpc.ClientStream) error {
 		for {
 			var page pb.ListResponse
 			if err := stream.RecvMsg(&page); errors.Is(err, io.EOF) {
@@ -96,9 +99,29 @@ func (c *Client) list(ctx context.Context, prefix string) (entries []*pb.Entry, 
 			}
 			entries = append(entries, page.Entries...)
 			revision = page.Revision
+			if len(entries) > 0 {
+				request.Keys = restOfPrefix(prefix, entries[len(entries)-1].Key)
+			}
+			request.Freshness = &pb.Freshness{Level: &pb.Freshness_Exact{Exact: revision}}
 		}
 	})
+	if request.Freshness != nil && status.Code(err) == codes.OutOfRange {
+		// Its revision was compacted while it moved to another master.
+		return c.list(ctx, prefix)
+	}
 	return entries, revision, err
+}
+
+// restOfPrefix returns the keys with a prefix that come after one of them.
+func restOfPrefix(prefix string, last []byte) *pb.KeyRange {
+	rest := &pb.KeyRange{Start: append(slices.Clone(last), 0), End: &pb.KeyRange_ToLast{ToLast: true}}
+	for end := []byte(prefix); len(end) > 0; end = end[:len(end)-1] {
+		if end[len(end)-1]++; end[len(end)-1] != 0 {
+			rest.End = &pb.KeyRange_Before{Before: end}
+			break
+		}
+	}
+	return rest
 }
 
 // Watch yields each change after a revision once. An error ends it: OutOfRange if the revision is compacted.

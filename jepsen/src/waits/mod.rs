@@ -7,7 +7,7 @@
 //! The Rust library runs in this process. Other clients are *probes*: programs that print a
 //! client's name when it starts and at each of its successes, and an empty line once all have
 //! started. Names that differ only after `#` share a row. Probes watch the key `/tick` and the
-//! ConfigMap `tick`, which change after each pause, and may write the ConfigMap `probe`.
+//! ConfigMap `tick`, which change after each pause.
 
 mod client_group;
 mod rust_clients;
@@ -91,9 +91,7 @@ pub async fn run(fault: MasterFault, trials: u32, probes: &[PathBuf], keep: bool
         print(&format!("logs and data: {}", cluster.directory().display()));
     }
     let client = cluster.client_within(0, SERVING_LIMIT).await?;
-    for name in ["tick", "probe"] {
-        client.post(CONFIG_MAPS, &json!({"metadata": {"name": name}})).await?.ok()?;
-    }
+    client.post(CONFIG_MAPS, &json!({"metadata": {"name": "tick"}})).await?.ok()?;
 
     let mut longest = BTreeMap::<String, [Duration; 2]>::new();
     for number in 0..2 * trials {

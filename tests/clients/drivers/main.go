@@ -41,6 +41,9 @@ func (d *driver) run(ctx context.Context, command, name, argument string) (resul
 	case "version":
 		entry, _, err := d.client.Get(ctx, name)
 		return entry.GetVersion(), err
+	case "count":
+		entries, _, err := d.client.List(ctx, name)
+		return len(entries), err
 	case "watch":
 		after, _ := strconv.ParseUint(argument, 10, 64)
 		for event, err := range d.client.WatchKey(ctx, name, after) {

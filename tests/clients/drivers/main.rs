@@ -67,6 +67,10 @@ impl Driver {
             "put" => {
                 return Ok(client().with_request_id(&argument)?.put(name, "").await?.to_string());
             }
+            "count" => {
+                let (entries, _) = client().list(name, Freshness::Linearizable).collect().await?;
+                return Ok(entries.len().to_string());
+            }
             "version" => {
                 return Ok(client()
                     .get(name, Freshness::Linearizable)

@@ -27,6 +27,8 @@ class Driver:
         elif command == "version":
             entry = self.client.get(name, timeout=timeout)
             return entry.version if entry else 0
+        elif command == "count":
+            return len(self.client.get_prefix(name, timeout=timeout)[0])
         elif command == "watch":
             events = self.client.watch_key(name, int(argument))
             threading.Timer(timeout, events.close).start()

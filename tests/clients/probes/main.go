@@ -98,11 +98,12 @@ func startClientGo(number int) {
 	config.Dial = new(net.Dialer).DialContext
 	resource := schema.GroupVersionResource{Version: "v1", Resource: "configmaps"}
 	maps := must(dynamic.NewForConfig(config)).Resource(resource).Namespace("default")
-	must(maps.Get(ctx, "probe", metav1.GetOptions{}))
+	must(maps.Get(ctx, "tick", metav1.GetOptions{}))
 
 	repeat(fmt.Sprintf("client-go: a call#%d", number), func(report func()) {
-		patch := fmt.Appendf(nil, `{"data": {"go": "%d"}}`, time.Now().UnixNano())
-		if _, err := maps.Patch(ctx, "probe", types.MergePatchType, patch, metav1.PatchOptions{}); err == nil {
+		object := fmt.Appendf(nil, `{"apiVersion": "v1", "kind": "ConfigMap", "data": {"at": "%d"}}`, time.Now().UnixNano())
+		name := fmt.Sprintf("go-%d", number)
+		if _, err := maps.Patch(ctx, name, types.ApplyPatchType, object, metav1.PatchOptions{FieldManager: "probe"}); err == nil {
 			report()
 		}
 	})

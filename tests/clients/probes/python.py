@@ -64,9 +64,10 @@ def lock(client: Any, report: Report) -> None:
             time.sleep(PAUSE_SECONDS)
 
 
-def patch(api: Any, report: Report) -> None:
+def apply(name: str, api: Any, report: Report) -> None:
+    body = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"at": str(time.time())}}
     with contextlib.suppress(*FAILURES):
-        api.patch_namespaced_config_map("probe", "default", {"data": {"python": str(time.time())}})
+        api.patch_namespaced_config_map(name, "default", body, field_manager="probe", _content_type="application/apply-patch+yaml")
         report()
 
 
@@ -79,7 +80,7 @@ def watch_object(api: Any, report: Report) -> None:
 def connect() -> Any:
     """A client of Kubernetes whose connection is open."""
     api = kubernetes.client.CoreV1Api(kubernetes.config.new_client_from_config())
-    api.read_namespaced_config_map("probe", "default")
+    api.read_namespaced_config_map("tick", "default")
     return api
 
 
@@ -89,8 +90,9 @@ for number in range(MASTERS):
     repeat(f"Python library: a watch#{number}", partial(watch_key, trireme.Client()))
     repeat("Python library: a lock's waiter", partial(lock, trireme.Client()))
 # One kind after the other, so that the front door gives each master one of each.
-for kind, step in [("a call", patch), ("a watch", watch_object)]:
-    for number in range(MASTERS):
-        repeat(f"Python's Kubernetes client: {kind}#{number}", partial(step, connect()))
+for number in range(MASTERS):
+    repeat(f"Python's Kubernetes client: a call#{number}", partial(apply, f"python-{number}", connect()))
+for number in range(MASTERS):
+    repeat(f"Python's Kubernetes client: a watch#{number}", partial(watch_object, connect()))
 os.write(sys.stdout.fileno(), b"\n")
 threading.Event().wait()

@@ -128,7 +128,7 @@ class Call:
         patience = failover.patience.get(now)
         self._supervise_at = now + patience / 2 + size * BYTE_SECONDS
         # A renewal is repeated after half its time, whatever the master's signs of life say.
-        self._overdue_at = now + max(timeout / 2, patience * 2) if method == "Store/RenewLease" else NEVER
+        self._overdue_at = now + timeout / 2 if method == "Store/RenewLease" else NEVER
         self._paused_until = -NEVER
         # A master's refusal waits for the outcome of another attempt.
         self._is_held = False

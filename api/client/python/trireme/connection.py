@@ -191,10 +191,19 @@ class Connection:
             report(outcome_of(attempt, lambda: list(response) if isinstance(response, grpc.Call) else response))
             return lambda: None
         if is_streaming(descriptor_of(method)):
-            start_thread("list", lambda: report(outcome_of(attempt, lambda: list(response))))
+            start_thread("list", lambda: report(outcome_of(attempt, lambda: self._read_pages(attempt.link, response))))
         else:
             response.add_done_callback(lambda done: report(outcome_of(attempt, done.result)))
         return partial(response.cancel)
+
+    def _read_pages(self, link: Link, stream: Iterator[Any]) -> list[Any]:
+        """Each page ends a silence: on a slow link, the sign of life waits behind them."""
+        pages = []
+        for page in stream:
+            pages.append(page)
+            with self._lock:
+                self._failover.record_answer(time.monotonic(), link, [])
+        return pages
 
     def _resume(self, method: str, request: Any, read: Callable[[Iterator[Any]], Iterator[T]], cancellation: Cancellation) -> Iterator[T]:
         """Opens a stream again whenever it ends, until it is cancelled. `read` keeps the position in the request."""

@@ -105,6 +105,8 @@ class Failover:
         """A master has decided a call. The client goes back to it from the master of a later attempt."""
         link.liveness.record_answer(now)
         if not link.liveness.is_fit():
+            # Only a sign of life shows that it has a leader again.
+            self.ask(now, link, Waiter.CALL)
             return
         if self.current in later:
             self._switch(link, "the first attempt was answered first")

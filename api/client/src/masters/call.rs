@@ -170,7 +170,7 @@ impl<'a> Call<'a> {
         let now = Instant::now();
         let patience = masters.failover.patience();
         let upload = BYTE_TIME * u32::try_from(bytes).unwrap_or(u32::MAX);
-        let overdue_at = now + (masters.timeout / 2).max(patience * 2);
+        let overdue_at = now + masters.timeout / 2;
         let mut call = Self {
             masters,
             retry,

@@ -87,10 +87,15 @@ impl Failover {
     }
 
     /// Records that a master has decided a call.
-    pub(super) fn record_answer(&self, connection: &Connection) {
+    pub(super) fn record_answer(self: &Arc<Self>, connection: &Arc<Connection>) {
         let mut state = self.state();
-        connection.liveness().record_answer(Instant::now());
-        if self.is_current(connection) && connection.liveness().is_fit() {
+        let now = Instant::now();
+        connection.liveness().record_answer(now);
+        let is_fit = connection.liveness().is_fit();
+        if !is_fit {
+            // Only a sign of life shows that it has a leader again.
+            self.ask(connection, state.patience.get(now), Waiter::Call);
+        } else if self.is_current(connection) {
             self.confirm(&mut state, connection);
         }
     }

@@ -11,6 +11,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use tests_e2e::build::PREVIOUS_LEVEL;
 use tests_e2e::{Client, Cluster};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use crate::backups::wait_for_answer;
@@ -194,14 +196,23 @@ async fn master_without_quorum_ends_watches_and_answers_503() -> Result<()> {
 async fn fill_request_table(client: &Client) -> Result<()> {
     const TABLE_BYTES: usize = 32 << 20;
     const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
-    let name = "x".repeat(60_000);
-    client.post(ROLES, &json!({"metadata": {"name": name}})).await?.ok()?;
-    let path = format!("{ROLES}/{name}");
-    for number in 0..TABLE_BYTES / name.len() + 10 {
-        let client = client.clone().with_request_id(&format!("filler-{number}"));
-        client.merge(&path, &json!({})).await?.ok()?;
+    let name = "x".repeat(500_000);
+    for number in 0..TABLE_BYTES / name.len() + 2 {
+        let role = json!({"metadata": {"name": format!("{name}{number}")}});
+        client.clone().with_request_id(&number.to_string()).post(ROLES, &role).await?.ok()?;
     }
     Ok(())
+}
+
+/// The status code of the next response of HTTP/1.1.
+async fn next_status(stream: impl AsyncBufRead + Unpin) -> Result<String> {
+    let mut lines = stream.lines();
+    loop {
+        let line = lines.next_line().await?.context("the connection is closed")?;
+        if let Some(status) = line.strip_prefix("HTTP/1.1 ") {
+            return Ok(status[..3].to_owned());
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -209,7 +220,7 @@ async fn a_master_that_wakes_applies_no_attempt_with_a_forgotten_id() -> Result<
     let cluster = Cluster::up(3, 0)?;
     let leader = cluster.leader().await?;
     let paused = (leader + 1) % 3;
-    let at_level = |status: &Value| status["clusterLevel"].as_u64() > Some(PREVIOUS_LEVEL.into());
+    let at_level = |status: &Value| status["clusterLevel"].as_u64() > Some(PREVIOUS_LEVEL);
     wait_for_answer(&cluster, paused, "/trireme/standing", at_level).await?;
     let object = json!({"metadata": {"generateName": "once-", "labels": {"once": "yes"}}});
     let count = async || -> Result<usize> {
@@ -218,23 +229,34 @@ async fn a_master_that_wakes_applies_no_attempt_with_a_forgotten_id() -> Result<
         Ok(found["items"].as_array().context("a list")?.len())
     };
 
-    let first = cluster.client(paused).await?;
-    first.get("/readyz").await?;
+    // The body is held back, so that the attempt is the last thing that the master does on waking.
+    let socket = TcpStream::connect(cluster.api(paused)).await?;
+    let mut first = BufReader::new(cluster.credentials().secure(socket).await?);
+    let body = object.to_string();
+    let head = format!(
+        "POST {CONFIG_MAPS} HTTP/1.1\r\nhost: trireme\r\ncontent-type: application/json\r\n\
+         idempotency-key: once\r\nexpect: 100-continue\r\ncontent-length: {}\r\n\r\n",
+        body.len()
+    );
+    first.write_all(head.as_bytes()).await?;
+    assert_eq!(next_status(&mut first).await?, "100");
+
     cluster.signal(&format!("m{}", paused + 1), Signal::STOP)?;
-    let late = tokio::spawn({
-        let object = object.clone();
-        async move { first.with_request_id("once").post(CONFIG_MAPS, &object).await }
-    });
     let client = cluster.client(leader).await?;
     let second = client.clone().with_request_id("once");
     second.post(CONFIG_MAPS, &object).await?.ok()?;
     fill_request_table(&client).await?;
     cluster.signal(&format!("m{}", paused + 1), Signal::CONT)?;
+    wait_for_answer(&cluster, paused, CONFIG_MAPS, |_| true).await?;
 
-    // It has the first outcome if it finds the record in time. Any other answer is no success.
-    let answer = late.await?.map(|reply| reply.status);
-    cluster.client(paused).await?.get(CONFIG_MAPS).await?;
-    assert_eq!(count().await?, 1, "{answer:?}");
+    // On a very slow machine, the master has given up on the body and closed the connection.
+    let answer = async {
+        first.write_all(body.as_bytes()).await?;
+        next_status(&mut first).await
+    };
+    let answer = answer.await;
+    assert!(!answer.as_ref().is_ok_and(|status| status.starts_with('2')), "{answer:?}");
+    assert_eq!(count().await?, 1);
 
     second.post(CONFIG_MAPS, &object).await?.ok()?;
     assert_eq!(count().await?, 2, "the pause was too short for the cluster to forget the id");
