@@ -161,7 +161,11 @@ impl RestCall {
         target: &v1::ObjectRef,
     ) -> Result<Response, Status> {
         repetition::check(&self.headers, &self.extensions, target)?;
-        self.send_to(api, method, &path(target)?).await
+        let is_repetition = repetition::is_marked(&self.headers);
+        match self.send_to(api, method, &path(target)?).await {
+            Err(refusal) if is_repetition => Err(repetition::unless_unrecorded(refusal)),
+            answer => answer,
+        }
     }
 
     /// As [`Self::send`], for any path.

@@ -3,8 +3,8 @@
 use raft_node::AdminError;
 use raft_state::store::{Interruption, ProposeError, ReadError, Rejection, WatchError};
 use raft_state::{Refusal, Revision};
-use tonic::Status;
 use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
 
 /// Metadata: "no" when a failed call is known to have changed nothing.
 pub(super) const APPLIED: &str = "trireme-applied";
@@ -108,10 +108,15 @@ pub(super) fn refused(refusal: &Refusal) -> Status {
     }
 }
 
+/// Whether REST has refused a path that leads to no resource.
+pub(crate) fn is_wrong_path(refusal: &Status) -> bool {
+    let messages = ["the server could not find the requested resource", "404 page not found"];
+    refusal.code() == Code::NotFound && messages.contains(&refusal.message())
+}
+
 #[cfg(test)]
 mod tests {
     use raft_state::store::{RefusalReason, WriteRefusal};
-    use tonic::Code;
 
     use super::*;
 

@@ -12,10 +12,7 @@ use http::Method;
 use tonic::{Code, Status};
 
 use crate::rest_call::{RestCall, failure, invalid, parse, read};
-
-/// The messages of REST for a path that leads to no resource.
-const NO_SUCH_PATH: [&str; 2] =
-    ["the server could not find the requested resource", "404 page not found"];
+use crate::status::is_wrong_path;
 
 /// Whether a call on a namespaced resource may leave out the namespace.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,8 +46,7 @@ pub(super) async fn explain(
     refusal: Status,
 ) -> Status {
     let lacks_namespace = namespace == Namespace::Required && target.namespace.is_empty();
-    let is_wrong_path =
-        refusal.code() == Code::NotFound && NO_SUCH_PATH.contains(&refusal.message());
+    let is_wrong_path = is_wrong_path(&refusal);
     // A user with rights in one namespace has none without it.
     let may_follow =
         matches!(refusal.code(), Code::NotFound | Code::Unimplemented | Code::PermissionDenied);
