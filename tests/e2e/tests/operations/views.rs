@@ -102,6 +102,23 @@ impl<'a> Views<'a> {
         })
     }
 
+    /// Waits until the page's master has recorded a contact with a quorum.
+    fn wait_for_contact_after(&self, moment: SystemTime) -> Result<()> {
+        let moment_ms = u64::try_from(moment.duration_since(UNIX_EPOCH)?.as_millis())?;
+        let path = format!("/trireme/cluster?historyAfterMs={moment_ms}");
+        loop {
+            let report: Value =
+                serde_json::from_slice(&self.cluster.kubectl(&["get", "--raw", &path])?.stdout)
+                    .unwrap_or_default();
+            let contacts = &report["members"][self.master]["history"]["contacts"];
+            let last = contacts.as_array().and_then(|contacts| contacts.last());
+            if last.and_then(|last| last["untilMs"].as_u64()) > Some(moment_ms) {
+                return Ok(());
+            }
+            ensure!(moment.elapsed()? < LIMIT, "no contact after {moment_ms}: {contacts}");
+        }
+    }
+
     /// Kills the other masters, and starts them when the page has said what is wrong.
     fn lose_the_quorum(&mut self) -> Result<()> {
         let others = Vec::from_iter((0..3).filter(|index| *index != self.master).map(name));
@@ -177,10 +194,13 @@ fn all_views_show_kills_a_pause_and_a_lost_quorum_as_they_happened() -> Result<(
     views.master = second;
     let in_top = views.wait_for_output("top --once", &["leader m", "2 of 3 members answer"]);
     cluster.signal(&name(first), Signal::CONT)?;
+    let resumed = SystemTime::now();
     has_noticed.and(in_top)?;
     views.master = first;
     views.page.wait_for_text(&["3 of 3 members answer", " leads"])?;
     views.page.wait_for("document.querySelector('.stale') === null")?;
 
+    // It will be the only master that remembers when the outage began.
+    views.wait_for_contact_after(resumed)?;
     views.lose_the_quorum()
 }

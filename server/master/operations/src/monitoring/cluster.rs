@@ -20,6 +20,9 @@ use super::summary::{MemberState, Summary};
 
 pub const PATH: &str = "/trireme/cluster";
 
+/// The reason with which such a master refuses to report.
+pub(super) const NO_DATA: &str = "NoData";
+
 /// A master that does not answer within this is shown as unreachable. TCP, TLS and two calls take
 /// four round trips of up to 300 ms.
 const ANSWER_LIMIT: Duration = Duration::from_millis(1500);
@@ -151,9 +154,7 @@ pub(super) async fn ask(
     };
 
     match tokio::time::timeout(ANSWER_LIMIT, asking).await {
-        Ok(Err(api_kube::Error::Refused { reason, message, .. }))
-            if reason == super::waiting::NO_DATA =>
-        {
+        Ok(Err(api_kube::Error::Refused { reason, message, .. })) if reason == NO_DATA => {
             member.set_lacks_data(message)
         }
         Ok(Ok((report, history))) => {

@@ -66,6 +66,8 @@ pub struct QuorumContact {
     /// Milliseconds since the epoch.
     pub from_ms: i64,
     pub until_ms: i64,
+    /// Whether the member was paused then, so that the quorum may have lasted longer.
+    pub ends_with_pause: bool,
 }
 
 /// The latest samples and contacts.
@@ -116,14 +118,28 @@ impl History {
             && at_ms - last.until_ms <= SILENCE_MAX_MS
         {
             last.until_ms = at_ms;
+            last.ends_with_pause = false;
             return;
         }
 
-        inner.contacts.push_back(QuorumContact { term, leader, from_ms: at_ms, until_ms: at_ms });
+        inner.contacts.push_back(QuorumContact {
+            term,
+            leader,
+            from_ms: at_ms,
+            until_ms: at_ms,
+            ends_with_pause: false,
+        });
         if inner.contacts.len() > CONTACTS_MAX
             && let Some(forgotten) = inner.contacts.pop_front()
         {
             inner.contacts_since_ms = forgotten.until_ms;
+        }
+    }
+
+    /// Records that this process was paused from this moment on.
+    pub(super) fn pause(&self, from_ms: i64) {
+        if let Some(last) = self.inner.lock().contacts.back_mut() {
+            last.ends_with_pause |= from_ms - last.until_ms <= SILENCE_MAX_MS;
         }
     }
 

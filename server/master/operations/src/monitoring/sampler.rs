@@ -52,12 +52,15 @@ pub(super) async fn run(
 pub(super) async fn record_contacts(node: Weak<Node>, history: Weak<History>) {
     let mut latest: Option<Instant> = None;
     let mut checked = Instant::now();
+    let mut recorded_term = 0;
     loop {
         tokio::time::sleep(CONTACT_INTERVAL).await;
         let (Some(node), Some(history)) = (node.upgrade(), history.upgrade()) else { return };
         // Read first, so that a pause of this thread cannot make an old contact look new.
         let now = Instant::now();
-        if now - std::mem::replace(&mut checked, now) > PAUSE_MIN {
+        let gap = now - std::mem::replace(&mut checked, now);
+        if gap > PAUSE_MIN {
+            history.pause(now_ms() - i64::try_from(gap.as_millis()).unwrap_or_default());
             latest = Some(now + STALE_AFTER_PAUSE);
         }
         let Some(at) = node.quorum_silence().and_then(|age| now.checked_sub(age)) else { continue };
@@ -68,10 +71,13 @@ pub(super) async fn record_contacts(node: Weak<Node>, history: Weak<History>) {
 
         let status = node.status();
         let status = status.borrow();
-        if let Some(leader) = status.leader {
-            let age_ms = i64::try_from(at.elapsed().as_millis()).unwrap_or_default();
-            history.contact(status.term, leader, now_ms() - age_ms);
-        }
+        let Some(leader) = status.leader else { continue };
+        // An election can be over between two readings, and `at` then be of the leader before.
+        let at = if status.term == recorded_term { at } else { now };
+        latest = Some(at);
+        recorded_term = status.term;
+        let age_ms = i64::try_from(at.elapsed().as_millis()).unwrap_or_default();
+        history.contact(status.term, leader, now_ms() - age_ms);
     }
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cluster::{ClusterReport, MemberReport};
 use super::outage::Outage;
-use super::quorum_periods;
+use super::quorum_periods::{self, Witness};
 use super::report::MasterReport;
 
 /// The cluster as a whole.
@@ -71,7 +71,11 @@ impl ClusterReport {
         }
 
         self.outage = Outage::of(&self).as_ref().map(Outage::report);
-        self.periods = quorum_periods::of(&self.members);
+        let witnesses = self
+            .members
+            .iter()
+            .map(|member| Witness { voter: member.voter, history: member.history.as_ref() });
+        self.periods = quorum_periods::of(&Vec::from_iter(witnesses));
         self
     }
 

@@ -15,11 +15,8 @@ use trireme_https::catch_up::unavailable;
 use trireme_metrics::routes::observers_only;
 use trireme_pki::credentials::MasterIdentity;
 
-use super::cluster::{self, ClusterQuery, ClusterReport, MemberReport};
+use super::cluster::{self, ClusterQuery, ClusterReport, MemberReport, NO_DATA};
 use super::report;
-
-/// The reason with which such a master refuses to report.
-pub(super) const NO_DATA: &str = "NoData";
 
 /// What such a master knows.
 pub struct WaitingMaster {
