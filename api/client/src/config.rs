@@ -1,6 +1,6 @@
 //! Connecting from a kubeconfig, or from a pod's ServiceAccount.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api_json::Value;
@@ -8,13 +8,33 @@ use api_kubeconfig::{Content, Kubeconfig, endpoint};
 use granit_parser::{Event, Parser, ScalarStyle};
 
 use crate::certificates::PemFiles;
-use crate::masters::Token;
 use crate::text_file::read_text;
-use crate::{Client, Error, Options, Tls};
+use crate::{Error, Tls};
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 /// Long enough for several elections, and for all masters to restart.
 const DEADLINE: Duration = Duration::from_secs(60);
+
+/// The masters, the client's certificates, and the timeout of calls.
+#[derive(Clone, Debug)]
+pub struct Options {
+    /// `host:port` of each master's API port, or of a front door.
+    pub masters: Vec<String>,
+    /// Certificates; `None` for a store-only server that listens in plain text.
+    pub tls: Option<Tls>,
+    /// How long a call may take, including its retries. Watches and backups have no
+    /// limit.
+    pub deadline: Duration,
+}
+
+/// A bearer token.
+#[derive(Clone, Debug)]
+pub enum Token {
+    /// The token itself.
+    Text(String),
+    /// A file, which is read for each call because tokens are rotated.
+    File(PathBuf),
+}
 
 /// Where a cluster is, and who the client is. Change its options before [`Config::connect`], if
 /// needed.
@@ -146,14 +166,6 @@ impl Config {
         let options =
             Options { masters: vec![master.to_owned()], tls: Some(tls), deadline: DEADLINE };
         Self { token, ..options.into() }
-    }
-
-    /// A client; it connects when it is first used.
-    ///
-    /// # Errors
-    /// As [`Client::new`].
-    pub fn connect(&self) -> Result<Client, Error> {
-        Client::from_config(self)
     }
 }
 

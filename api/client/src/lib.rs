@@ -47,14 +47,14 @@ mod watch;
 
 pub use api_proto::v1;
 pub use certificates::Tls;
-pub use config::Config;
+pub use config::{Config, Options, Token};
 pub use election::LeaderWatch;
 pub use error::Error;
 pub use freshness::Freshness;
 pub use list::List;
 pub use lock::Lock;
 pub use maintenance::Backup;
-pub use masters::{Client, Options, Token};
+pub use masters::Client;
 pub use objects::ObjectWatch;
 pub use session::Session;
 pub use unverified_tls::{probe_tls, unverified_tls};

@@ -7,11 +7,19 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use rocksdb::DB;
+use rocksdb::{DB, ReadOptions};
 
 use crate::history_table::Expiry;
 use crate::loss::Loss;
 use crate::memory_limit;
+
+/// Read options of a scan: blocks are verified, and do not displace others in the cache.
+pub(crate) fn uncached_reads() -> ReadOptions {
+    let mut options = ReadOptions::default();
+    options.set_verify_checksums(true);
+    options.fill_cache(false);
+    options
+}
 
 /// An open database. An installed snapshot can make it obsolete while a checkpoint, a compaction or
 /// a read of history is under way: these finish, and the files stay until the last handle is

@@ -15,11 +15,11 @@ use rocksdb::{
     WriteOptions,
 };
 
+use crate::database::uncached_reads;
 use crate::log_format::{
     COMMITTED, FORMAT, PURGED, VOTE, WRITES, check_record, check_records, index_of, key,
     last_write, purge_mark,
 };
-use crate::scan::uncached_reads;
 use crate::tail_marker::TailMarker;
 use crate::wal::prefill::{self, Prefill};
 use crate::{Error, codec, data_directory, database, repair, wal};

@@ -2,7 +2,7 @@
 
 use rocksdb::DB;
 
-use crate::scan::uncached_reads;
+use crate::database::uncached_reads;
 use crate::{Error, codec};
 
 /// First byte of the keys of log entries.

@@ -5,8 +5,9 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::sync::Arc;
 
-use rocksdb::{DB, Direction, IteratorMode, ReadOptions};
+use rocksdb::{DB, Direction, IteratorMode};
 
+use crate::database::uncached_reads;
 use crate::state::open_checkpoint;
 use crate::state_format::{FAMILIES, check_record, family, hash_contribution, read_applied_mark};
 use crate::{Error, StateStore};
@@ -28,14 +29,6 @@ pub struct ScanStep {
     pub bytes: u64,
     /// Whether the scan is complete.
     pub is_last: bool,
-}
-
-/// Read options of a scan: blocks are verified, and do not displace others in the cache.
-pub(crate) fn uncached_reads() -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_verify_checksums(true);
-    options.fill_cache(false);
-    options
 }
 
 /// Scans about `bytes_max` bytes from a position on. `hash_of` gives the contribution of a record

@@ -13,7 +13,7 @@ use raft_state::{
 use rocksdb::{DB, DBRawIterator};
 use rustix::fs::{Advice, fadvise};
 
-use crate::scan::uncached_reads;
+use crate::database::uncached_reads;
 use crate::state_format::{VERSIONS, family, parse_version_key, read_version, version_key};
 use crate::{Error, memory_limit};
 

@@ -7,7 +7,6 @@ mod liveness;
 #[cfg(test)]
 mod tests;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,7 +19,7 @@ pub(crate) use self::connection::Connection;
 use self::failover::Failover;
 use crate::channel::Connector;
 use crate::error::{is_connect_failure, is_untrusted};
-use crate::{Config, Error, Tls};
+use crate::{Config, Error, Options, Token};
 
 /// A year. The clock and gRPC's header cannot hold `Duration::MAX`.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -30,27 +29,6 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 pub(crate) const PAUSE_MAX: Duration = Duration::from_millis(320);
 /// The largest answer: an entry, or a message of a stream.
 pub(crate) const ANSWER_BYTES_MAX: usize = 64 << 20;
-
-/// The masters, the client's certificates, and the timeout of calls.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// `host:port` of each master's API port, or of a front door.
-    pub masters: Vec<String>,
-    /// Certificates; `None` for a store-only server that listens in plain text.
-    pub tls: Option<Tls>,
-    /// How long a call may take, including its retries. Watches and backups have no
-    /// limit.
-    pub deadline: Duration,
-}
-
-/// A bearer token.
-#[derive(Clone, Debug)]
-pub enum Token {
-    /// The token itself.
-    Text(String),
-    /// A file, which is read for each call because tokens are rotated.
-    File(PathBuf),
-}
 
 /// The client. Clones share its connections.
 #[derive(Clone, Debug)]
@@ -70,6 +48,16 @@ pub(crate) struct Masters {
     /// Whether an earlier call may have had that id.
     may_be_resend: bool,
     token: Option<Token>,
+}
+
+impl Config {
+    /// A client; it connects when it is first used.
+    ///
+    /// # Errors
+    /// As [`Client::new`].
+    pub fn connect(&self) -> Result<Client, Error> {
+        Client::from_config(self)
+    }
 }
 
 impl Client {

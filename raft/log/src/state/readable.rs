@@ -8,7 +8,7 @@ use raft_state::{Revision, RevisionKey};
 use rocksdb::DB;
 
 use crate::Error;
-use crate::scan::uncached_reads;
+use crate::database::uncached_reads;
 use crate::state_format::{HISTORY, VERSIONS, family, parse_version_key, version_key};
 
 /// A row, or the place of rows that cannot be read.
