@@ -209,10 +209,9 @@ mod tests {
             let length = u8::try_from(payload.len()).unwrap();
             [&[0, 0, length, kind, flags, 0, 0, 0, stream], payload].concat()
         };
-        let mut sent = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-        // Settings, their acknowledgement, and the headers of `POST /`.
-        sent.extend([frame(4, 0, 0, &[]), frame(4, 1, 0, &[])].concat());
-        sent.extend(frame(1, 4, 1, &[0x83, 0x86, 0x84]));
+        let preface = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(4, 0, 0, &[])].concat();
+        // The acknowledgement of the server's settings, and the headers of `POST /`.
+        let mut sent = [frame(4, 1, 0, &[]), frame(1, 4, 1, &[0x83, 0x86, 0x84])].concat();
         sent.extend(frame(0, 0, 1, &RENEWAL).repeat(STREAM_WINDOW_BYTES as usize / RENEWAL.len()));
         sent.extend(frame(6, 0, 0, b"the end."));
 
@@ -223,10 +222,13 @@ mod tests {
         });
         let builder = http_server(CallExecutor::default(), u32::MAX);
         let pong = async {
-            client.write_all(&sent).await.unwrap();
-            let mut received = Vec::new();
-            while !received.windows(8).any(|bytes| bytes == b"the end.") {
-                assert_ne!(client.read_buf(&mut received).await.unwrap(), 0, "it was closed");
+            let window_update = [0, 0, 4, 8, 0, 0, 0, 0];
+            for (request, answer) in [(preface, &window_update), (sent, b"the end.")] {
+                client.write_all(&request).await.unwrap();
+                let mut received = Vec::new();
+                while !received.windows(8).any(|bytes| bytes == answer) {
+                    assert_ne!(client.read_buf(&mut received).await.unwrap(), 0, "it was closed");
+                }
             }
         };
         tokio::select! {
