@@ -9,6 +9,7 @@ import pickle
 import socket
 import ssl
 import subprocess
+import sys
 import tempfile
 import threading
 import time
@@ -418,6 +419,18 @@ class Objects(Case):
 
 class Library(Case):
     """A sample of tests/clients/scenarios.py."""
+
+    def test_a_program_that_exits_cancels_no_stream(self) -> None:
+        # Python has stopped gRPC's threads by then. If one holds its lock, a cancellation hangs.
+        program = """if True:
+            import os, sys, grpc._channel, trireme
+            # Other globals than the program's, which must be collected.
+            names = {"os": os, "sys": sys, "cancel": grpc._channel._Rendezvous.cancel}
+            grpc._channel._Rendezvous.cancel = eval("lambda stream: os._exit(1) if sys.is_finalizing() else cancel(stream)", names)
+            events = trireme.Client().watch_objects(trireme.ref("v1", "configmaps", "default"))
+            next(events)
+        """
+        subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
 
     def test_a_lock_passes_on_and_fences_its_last_holder(self) -> None:
         first, second = (self.enterContext(trireme.Session(CLIENT, 600)) for _ in range(2))

@@ -21,7 +21,7 @@ from .cancellation import Cancellation
 from .config import Config, ConfigError, read_token
 from .errors import Cancelled, OutcomeUnknown, TimedOut, UntrustedServer
 from .failover import Link
-from .transport import ThreadTransport, can_start_threads, start_thread
+from .transport import ThreadTransport, can_start_threads, can_use_grpc, start_thread
 
 if TYPE_CHECKING:
     from typing_extensions import Self  # noqa: UP035
@@ -227,7 +227,8 @@ class Connection:
                 delivery.record(attempt, error)
                 delivery.check_trust()
             finally:
-                stream.cancel()
+                if can_use_grpc():
+                    stream.cancel()
 
             # A stream that the client has cancelled has another master to go to.
             was_left = failure is not None and failure.code() == Code.CANCELLED and attempt.link is not self._failover.current

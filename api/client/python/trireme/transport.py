@@ -30,6 +30,11 @@ def can_start_threads() -> bool:
     return sys.version_info[:2] != (3, 12) or threading.main_thread().is_alive()
 
 
+def can_use_grpc() -> bool:
+    """Not while Python collects its last objects: it has stopped gRPC's threads by then, which may hold their locks."""
+    return not sys.is_finalizing()
+
+
 def start_thread(name: str, target: Callable[[], object]) -> None:
     if can_start_threads():
         threading.Thread(target=target, name=f"trireme-{name}", daemon=True).start()
@@ -53,6 +58,8 @@ class ThreadTransport:
         self.failover = Failover(config.masters, weakref.proxy(self))
 
     def close(self) -> None:
+        if not can_use_grpc():
+            return
         with self.lock:
             self.is_closed = True
             self.wake_waiters()
@@ -95,7 +102,9 @@ class ThreadTransport:
         try:
             yield
         finally:
-            del self._streams[cancel]
+            # gRPC cancels a stream that nothing refers to.
+            if can_use_grpc():
+                del self._streams[cancel]
 
     def wait_until_has_master(self, wanted: bool, timeout: float | None) -> bool:
         """Keeps the sign of life going meanwhile. Returns False after the timeout, or when the client is closed."""

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, TypeVar
 
 from .cancellation import Cancellation
+from .transport import can_use_grpc
 
 if TYPE_CHECKING:
     from typing_extensions import Self  # noqa: UP035
@@ -39,4 +40,5 @@ class Watch(Iterator[T]):
 
     def close(self) -> None:
         """Ends the iteration, also in another thread that waits for a change."""
-        self._cancellation.cancel()
+        if can_use_grpc():
+            self._cancellation.cancel()
