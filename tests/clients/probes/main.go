@@ -101,8 +101,9 @@ func startClientGo(number int) {
 	must(maps.Get(ctx, "tick", metav1.GetOptions{}))
 
 	repeat(fmt.Sprintf("client-go: a call#%d", number), func(report func()) {
-		object := fmt.Appendf(nil, `{"apiVersion": "v1", "kind": "ConfigMap", "data": {"at": "%d"}}`, time.Now().UnixNano())
+		const template = `{"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": %q}, "data": {"at": "%d"}}`
 		name := fmt.Sprintf("go-%d", number)
+		object := fmt.Appendf(nil, template, name, time.Now().UnixNano())
 		if _, err := maps.Patch(ctx, name, types.ApplyPatchType, object, metav1.PatchOptions{FieldManager: "probe"}); err == nil {
 			report()
 		}

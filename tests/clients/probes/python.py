@@ -64,10 +64,9 @@ def lock(client: Any, report: Report) -> None:
             time.sleep(PAUSE_SECONDS)
 
 
-def apply(name: str, api: Any, report: Report) -> None:
-    body = {"apiVersion": "v1", "kind": "ConfigMap", "data": {"at": str(time.time())}}
+def patch(name: str, api: Any, report: Report) -> None:
     with contextlib.suppress(*FAILURES):
-        api.patch_namespaced_config_map(name, "default", body, field_manager="probe", _content_type="application/apply-patch+yaml")
+        api.patch_namespaced_config_map(name, "default", {"data": {"at": str(time.time())}})
         report()
 
 
@@ -77,10 +76,11 @@ def watch_object(api: Any, report: Report) -> None:
             report()
 
 
-def connect() -> Any:
-    """A client of Kubernetes whose connection is open."""
+def connect(name: str = "tick") -> Any:
+    """A client of Kubernetes whose connection is open, and for which a ConfigMap of this name exists."""
     api = kubernetes.client.CoreV1Api(kubernetes.config.new_client_from_config())
-    api.read_namespaced_config_map("tick", "default")
+    with contextlib.suppress(kubernetes.client.ApiException):
+        api.create_namespaced_config_map("default", {"metadata": {"name": name}})
     return api
 
 
@@ -91,7 +91,7 @@ for number in range(MASTERS):
     repeat("Python library: a lock's waiter", partial(lock, trireme.Client()))
 # One kind after the other, so that the front door gives each master one of each.
 for number in range(MASTERS):
-    repeat(f"Python's Kubernetes client: a call#{number}", partial(apply, f"python-{number}", connect()))
+    repeat(f"Python's Kubernetes client: a call#{number}", partial(patch, f"python-{number}", connect(f"python-{number}")))
 for number in range(MASTERS):
     repeat(f"Python's Kubernetes client: a watch#{number}", partial(watch_object, connect()))
 os.write(sys.stdout.fileno(), b"\n")
