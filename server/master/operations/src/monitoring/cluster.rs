@@ -20,7 +20,7 @@ use super::summary::{MemberState, Summary};
 
 pub const PATH: &str = "/trireme/cluster";
 
-/// The reason with which such a master refuses to report.
+/// The reason with which a master without data refuses to report.
 pub(super) const NO_DATA: &str = "NoData";
 
 /// A master that does not answer within this is shown as unreachable. TCP, TLS and two calls take
