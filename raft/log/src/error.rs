@@ -47,8 +47,8 @@ pub enum Error {
         "wrong key: secrets.key does not decrypt the Secret of revision {revision}. The data is intact: put this cluster's secrets.key into --tls-dir, from another master or the recovery key"
     )]
     WrongKey { revision: u64 },
-    /// The log's database has met a damaged block and accepts no more writes. The next start finds
-    /// out whether live records are damaged.
+    /// The log's database has met a damaged block, accepts no more writes, and could not be renewed.
+    /// The next start finds out whether live records are damaged.
     #[error(
         "the log's database accepts no more writes ({why}); the next start rebuilds it from its live records"
     )]
@@ -166,6 +166,14 @@ fn has_bad_sector(path: &Path) -> bool {
     });
     let _ = fs::remove_file(probe);
     written.is_ok()
+}
+
+/// `None` for damage. Other errors may pass, and are no reason to give data up.
+pub(crate) fn unless_damaged<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(error) if error.is_damage() => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 impl From<Error> for io::Error {

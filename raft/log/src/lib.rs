@@ -39,7 +39,7 @@ pub use data_directory::standing::Standing;
 pub use data_directory::{DataDirectory, make_directory};
 pub use error::Error;
 pub use identity::Identity;
-pub use log::{Log, OnSync, RecoveredLog};
+pub use log::{Log, OnDamage, OnSync, RecoveredLog};
 pub use loss::Loss;
 pub use memory_limit::set_memory_limit;
 pub use scan::{CheckpointReader, ScanPosition, ScanStep, drop_page_cache};

@@ -20,9 +20,10 @@ use crate::log_format::{
     COMMITTED, FORMAT, PURGED, VOTE, WRITES, check_record, check_records, index_of, key,
     last_write, purge_mark,
 };
+use crate::repair::{DATABASE, LogDatabase};
 use crate::tail_marker::TailMarker;
 use crate::wal::prefill::{self, Prefill};
-use crate::{Error, codec, data_directory, database, repair, wal};
+use crate::{Error, codec, data_directory, database};
 
 /// Size of a memtable. Small ones bound the memory of a member.
 const WRITE_BUFFER_BYTES: usize = 4 << 20;
@@ -60,13 +61,18 @@ struct Unsynced {
 /// Called after every sync with its duration.
 pub type OnSync = Box<dyn Fn(Duration) + Send + Sync>;
 
+/// Called with the cause when a write finds that live records are lost. The write succeeds.
+pub type OnDamage = Box<dyn Fn(String) + Send + Sync>;
+
 /// The Raft log. Appends are readable at once, and durable when [`Log::sync`] calls their callback.
 /// All other writes are durable when they return.
 pub struct Log {
     directory: PathBuf,
-    db: DB,
+    database_path: PathBuf,
+    database: LogDatabase,
     unsynced: Mutex<Vec<Unsynced>>,
     on_sync: OnceLock<OnSync>,
+    on_damage: OnceLock<OnDamage>,
     tail: Mutex<TailMarker>,
     prefill: Mutex<Prefill>,
     /// Number of the last write. It is locked during a write, so that the database has the writes
@@ -116,21 +122,17 @@ impl Log {
     /// # Errors
     /// When the log is damaged, has another format, or lacks acknowledged records.
     pub fn open(path: &Path) -> Result<(Self, RecoveredLog), Error> {
-        let options = options();
-        let database = path.join("rocksdb");
         data_directory::make_directory(path)?;
 
         // Damage that RocksDB would refuse or hang on is handled before it opens the files.
-        prefill::cut_torn_ends(&database)?;
-        repair::run(path, &options)?;
-        wal::check_record_types(&database)?;
-
-        let db = DB::open(&options, &database)?;
-        check_format(&db)?;
+        let database_path = path.join(DATABASE);
+        prefill::cut_torn_ends(&database_path)?;
+        let database = LogDatabase::open(path, options())?;
+        database.with(check_format)?;
         let (tail, known) = TailMarker::open(&path.join("tail"))?;
         // RocksDB syncs the files in its directory, but not the directory's own name.
         data_directory::sync(path)?;
-        let recovered = Self::recover(&db)?;
+        let recovered = database.with(Self::recover)?;
 
         // The log must reach at least as far as the tail marker.
         let end = match (recovered.range, &recovered.purged) {
@@ -141,7 +143,7 @@ impl Log {
         if end < known.index {
             return Err(Error::TailLost { end, acknowledged: known.index });
         }
-        let writes = last_write(&db)?;
+        let writes = database.with(last_write)?;
         if writes < known.write {
             let detail =
                 format!("write {writes} is the last one, but write {} was synced", known.write);
@@ -150,9 +152,11 @@ impl Log {
 
         let log = Self {
             directory: path.to_owned(),
-            db,
+            database_path,
+            database,
             unsynced: Mutex::default(),
             on_sync: OnceLock::new(),
+            on_damage: OnceLock::new(),
             tail: Mutex::new(tail),
             prefill: Mutex::default(),
             writes: Mutex::new(writes),
@@ -195,6 +199,11 @@ impl Log {
         let _ = self.on_sync.set(callback);
     }
 
+    /// Sets the callback for lost records. Only the first call has an effect.
+    pub fn on_damage(&self, callback: OnDamage) {
+        let _ = self.on_damage.set(callback);
+    }
+
     /// Appends records with contiguous indexes, and saves the committed log id if given, which must
     /// be of an earlier record. Writes to memory only: the records are readable when this returns,
     /// and durable when the next [`Log::sync`] calls `done`. A failed write calls `done` at once.
@@ -208,20 +217,23 @@ impl Log {
             "the records of an append are not contiguous"
         );
 
-        let mut batch = WriteBatch::default();
         let mut bytes = 0;
         for (index, record) in records {
             let last = self.last_index.swap(*index, Ordering::Relaxed);
             assert!(*index > last, "record {index} is appended to a log that ends at {last}");
-            batch.put(key(*index), codec::add_checksum(*index, record));
             bytes += record.len() as u64;
         }
-        if let Some(committed) = committed {
-            batch.put(COMMITTED, codec::add_checksum(0, committed));
-        }
 
-        let logged = batch.size_in_bytes() + BESIDE_BATCH_BYTES;
-        let written = self.write(&mut lock(&self.writes), batch);
+        let mut logged = 0;
+        let written = self.write(&mut lock(&self.writes), |batch| {
+            for (index, record) in records {
+                batch.put(key(*index), codec::add_checksum(*index, record));
+            }
+            if let Some(committed) = committed {
+                batch.put(COMMITTED, codec::add_checksum(0, committed));
+            }
+            logged = batch.size_in_bytes() + BESIDE_BATCH_BYTES;
+        });
         match written {
             Ok(write) => {
                 self.bytes_appended.fetch_add(bytes, Ordering::Relaxed);
@@ -240,7 +252,7 @@ impl Log {
         }
 
         let bytes = waiting.iter().map(|append| append.bytes).sum();
-        lock(&self.prefill).before_sync(self.db.path(), bytes);
+        lock(&self.prefill).before_sync(&self.database_path, bytes);
         let synced = self.sync_up_to(&waiting);
         tracing::trace!(appends = waiting.len(), bytes, "log synced");
         for append in waiting {
@@ -264,31 +276,51 @@ impl Log {
 
     fn sync_wal(&self) -> Result<(), Error> {
         let begun = Instant::now();
-        let synced = self.check_write(self.db.flush_wal(true));
+        let synced = self.change(|db| db.flush_wal(true));
         if let Some(callback) = self.on_sync.get() {
             callback(begun.elapsed());
         }
         synced
     }
 
-    /// Writes a batch and numbers it.
-    fn write(&self, writes: &mut u64, mut batch: WriteBatch) -> Result<u64, Error> {
+    /// Writes the batch that `fill` makes, and numbers it.
+    fn write(&self, writes: &mut u64, mut fill: impl FnMut(&mut WriteBatch)) -> Result<u64, Error> {
         let number = *writes + 1;
-        batch.put(WRITES, codec::add_checksum(0, &number.to_le_bytes()));
-        self.check_write(self.db.write(batch))?;
+        self.change(|db| {
+            let mut batch = WriteBatch::default();
+            fill(&mut batch);
+            batch.put(WRITES, codec::add_checksum(0, &number.to_le_bytes()));
+            db.write(batch)
+        })?;
         *writes = number;
         Ok(number)
     }
 
-    /// Marks the database for repair when a write failed because of damage.
-    fn check_write(&self, written: Result<(), rocksdb::Error>) -> Result<(), Error> {
-        written.map_err(|error| repair::on_failed_write(&self.directory, error.into()))
+    /// Changes the database. If that refuses because of damage, it is renewed and asked again.
+    fn change(
+        &self,
+        mut change: impl FnMut(&DB) -> Result<(), rocksdb::Error>,
+    ) -> Result<(), Error> {
+        let damage = match self.database.with(|db| Ok(change(db)?)) {
+            Err(error) if error.is_damage() => error,
+            changed => return changed,
+        };
+
+        let renewed = self.database.renew(self.last_index.load(Ordering::Relaxed));
+        let lost = renewed.map_err(|error| Error::Refused { why: format!("{damage}; {error}") })?;
+        tracing::error!(lost, "the log's database was rebuilt from its live records: {damage}");
+        if lost > 0
+            && let Some(report) = self.on_damage.get()
+        {
+            report(format!("the log has lost {lost} entries: {damage}"));
+        }
+        self.database.with(|db| Ok(change(db)?))
     }
 
     /// Writes a batch durably, in the time of one sync.
-    fn write_through(&self, batch: WriteBatch) -> Result<(), Error> {
+    fn write_through(&self, fill: impl FnMut(&mut WriteBatch)) -> Result<(), Error> {
         let mut writes = lock(&self.writes);
-        let number = self.write(&mut writes, batch)?;
+        let number = self.write(&mut writes, fill)?;
         self.sync_wal()?;
         lock(&self.tail).mark_write(number).map_err(Error::file(&self.directory))
     }
@@ -299,28 +331,7 @@ impl Log {
     /// # Errors
     /// When a record is damaged or missing.
     pub fn read(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
-        let mut records = Vec::new();
-        let mut bytes = 0;
-        for item in self.db.iterator(IteratorMode::From(&key(from), Direction::Forward)) {
-            let (found, stored) = item?;
-            let Some(index) = index_of(&found).filter(|index| *index < to) else { break };
-            let expected = from + records.len() as u64;
-            if index != expected {
-                return Err(Error::Damaged {
-                    what: "the log",
-                    detail: format!("record {expected} is missing"),
-                });
-            }
-
-            let record = codec::verify_checksum("a record of the log", index, &stored)?;
-            let record = Bytes::copy_from_slice(record);
-            bytes += record.len();
-            if bytes > bytes_max && !records.is_empty() {
-                break;
-            }
-            records.push((index, record));
-        }
-        Ok(records)
+        self.database.with(|db| read(db, from, to, bytes_max))
     }
 
     /// Checks about `bytes_max` bytes of records from an index on. Returns the bytes read and the
@@ -329,22 +340,7 @@ impl Log {
     /// # Errors
     /// When a record is damaged or missing, or cannot be read.
     pub fn scan(&self, from: u64, bytes_max: u64) -> Result<(u64, Option<u64>), Error> {
-        let mut bytes = 0;
-        let mut next = None;
-        for item in self
-            .db
-            .iterator_opt(IteratorMode::From(&key(from), Direction::Forward), uncached_reads())
-        {
-            let (found, stored) = item?;
-            let Some(index) = index_of(&found) else { break };
-            check_record(index, &stored, next)?;
-            bytes += (found.len() + stored.len()) as u64;
-            next = Some(index + 1);
-            if bytes >= bytes_max {
-                return Ok((bytes, next));
-            }
-        }
-        Ok((bytes, None))
+        self.database.with(|db| scan(db, from, bytes_max))
     }
 
     /// Truncates the log after `index`, durably. Blocks.
@@ -359,10 +355,8 @@ impl Log {
         // is harmless.
         lock(&self.tail).lower(index).map_err(Error::file(&self.directory))?;
 
-        let mut batch = WriteBatch::default();
         self.last_index.fetch_min(index, Ordering::Relaxed);
-        batch.delete_range(key(index + 1), key(u64::MAX));
-        self.write_through(batch)
+        self.write_through(|batch| batch.delete_range(key(index + 1), key(u64::MAX)))
     }
 
     /// Deletes the records up to `index`, and saves its opaque log id, durably. Blocks.
@@ -370,10 +364,10 @@ impl Log {
     /// # Errors
     /// When the disk fails.
     pub fn purge(&self, index: u64, id: &[u8]) -> Result<(), Error> {
-        let mut batch = WriteBatch::default();
-        batch.put(PURGED, codec::add_checksum(0, &codec::encode(&(index, id))));
-        batch.delete_range(key(0), key(index + 1));
-        self.write_through(batch)
+        self.write_through(|batch| {
+            batch.put(PURGED, codec::add_checksum(0, &codec::encode(&(index, id))));
+            batch.delete_range(key(0), key(index + 1));
+        })
     }
 
     /// Saves the vote durably: after a lost vote this member could vote twice in a term. Blocks.
@@ -384,9 +378,7 @@ impl Log {
         if planted!(VoteNotPersisted) {
             return Ok(());
         }
-        let mut batch = WriteBatch::default();
-        batch.put(VOTE, codec::add_checksum(0, vote));
-        self.write_through(batch)
+        self.write_through(|batch| batch.put(VOTE, codec::add_checksum(0, vote)))
     }
 
     /// Saves the committed log id, a hint for a faster start. It is durable after the next sync of
@@ -395,19 +387,23 @@ impl Log {
     /// # Errors
     /// When the write fails.
     pub fn save_committed(&self, committed: &[u8]) -> Result<(), Error> {
-        self.check_write(self.db.put(COMMITTED, codec::add_checksum(0, committed)))
+        self.change(|db| db.put(COMMITTED, codec::add_checksum(0, committed)))
     }
 
     /// Flushes the memtable.
     #[cfg(test)]
     pub(crate) fn flush_tables(&self) {
-        self.db.flush().unwrap();
+        self.database.with(|db| Ok(db.flush()?)).unwrap();
     }
 
     /// Compacts the database.
     #[cfg(test)]
     pub(crate) fn compact_tables(&self) {
-        self.db.compact_range::<&[u8], &[u8]>(None, None);
+        let compact = |db: &DB| {
+            db.compact_range::<&[u8], &[u8]>(None, None);
+            Ok(())
+        };
+        self.database.with(compact).unwrap();
     }
 
     /// Bytes appended since the log was opened.
@@ -420,6 +416,49 @@ impl Drop for Log {
     fn drop(&mut self) {
         self.sync();
     }
+}
+
+fn read(db: &DB, from: u64, to: u64, bytes_max: usize) -> Result<Vec<(u64, Bytes)>, Error> {
+    let mut records = Vec::new();
+    let mut bytes = 0;
+    for item in db.iterator(IteratorMode::From(&key(from), Direction::Forward)) {
+        let (found, stored) = item?;
+        let Some(index) = index_of(&found).filter(|index| *index < to) else { break };
+        let expected = from + records.len() as u64;
+        if index != expected {
+            return Err(Error::Damaged {
+                what: "the log",
+                detail: format!("record {expected} is missing"),
+            });
+        }
+
+        let record = codec::verify_checksum("a record of the log", index, &stored)?;
+        let record = Bytes::copy_from_slice(record);
+        bytes += record.len();
+        if bytes > bytes_max && !records.is_empty() {
+            break;
+        }
+        records.push((index, record));
+    }
+    Ok(records)
+}
+
+fn scan(db: &DB, from: u64, bytes_max: u64) -> Result<(u64, Option<u64>), Error> {
+    let mut bytes = 0;
+    let mut next = None;
+    for item in
+        db.iterator_opt(IteratorMode::From(&key(from), Direction::Forward), uncached_reads())
+    {
+        let (found, stored) = item?;
+        let Some(index) = index_of(&found) else { break };
+        check_record(index, &stored, next)?;
+        bytes += (found.len() + stored.len()) as u64;
+        next = Some(index + 1);
+        if bytes >= bytes_max {
+            return Ok((bytes, next));
+        }
+    }
+    Ok((bytes, None))
 }
 
 fn check_format(db: &DB) -> Result<(), Error> {
@@ -509,9 +548,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (log, _) = Log::open(directory.path()).unwrap();
         append(&log, 1..=5);
-        log.db.delete(key(3)).unwrap();
+        log.change(|db| db.delete(key(3))).unwrap();
         assert!(matches!(log.read(1, 6, usize::MAX), Err(Error::Damaged { .. })));
-        log.db.put(key(3), codec::add_checksum(4, b"in the wrong place")).unwrap();
+        log.change(|db| db.put(key(3), codec::add_checksum(4, b"in the wrong place"))).unwrap();
         assert!(matches!(log.read(1, 6, usize::MAX), Err(Error::Damaged { .. })));
     }
 
@@ -555,7 +594,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (log, _) = Log::open(directory.path()).unwrap();
         append(&log, 1..=5);
-        log.db.put(key(3), codec::add_checksum(4, b"in the wrong place")).unwrap();
+        log.change(|db| db.put(key(3), codec::add_checksum(4, b"in the wrong place"))).unwrap();
         drop(log);
         assert!(Log::open(directory.path()).is_err());
     }

@@ -9,6 +9,7 @@ use rocksdb::DB;
 
 use crate::Error;
 use crate::database::uncached_reads;
+use crate::error::unless_damaged;
 use crate::state_format::{HISTORY, VERSIONS, family, parse_version_key, version_key};
 
 /// A row, or the place of rows that cannot be read.
@@ -120,13 +121,5 @@ impl Table {
             }
         }
         Ok(unreadable + 1)
-    }
-}
-
-/// `None` for damage. Other errors may pass, and are no reason to give data up.
-pub(super) fn unless_damaged<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
-    match result {
-        Err(error) if error.is_damage() => Ok(None),
-        other => other.map(Some),
     }
 }

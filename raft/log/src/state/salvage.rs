@@ -16,8 +16,9 @@ use raft_state::{
 };
 use rocksdb::DB;
 
-use super::readable::{Found, Table, unless_damaged};
+use super::readable::{Found, Table};
 use super::{StateStore, check_hash, lazy_options, load_beside_versions, open_read_only, unlogged};
+use crate::error::unless_damaged;
 use crate::history_table::damaged;
 use crate::loss::Loss;
 use crate::retry_window::StoredWindow;

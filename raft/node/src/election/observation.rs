@@ -79,6 +79,10 @@ impl Observation {
         count >= majority(self.others().count() + 1)
     }
 
+    pub(super) fn has_uncommitted(&self) -> bool {
+        self.committed.map(|id| id.index) < self.cluster.last_index
+    }
+
     pub(super) fn has_committed(&self, voter: &MemberView) -> bool {
         voter.matched >= self.committed
     }

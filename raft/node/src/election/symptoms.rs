@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use raft_membership::MemberId;
+use raft_membership::{MemberId, majority};
 
 use crate::election::observation::Observation;
 use crate::election::reach::Reach;
@@ -31,6 +31,8 @@ pub(super) struct Symptoms {
     pub(super) faster_disk: Option<MemberId>,
     /// The successor, if the leader's disk is full and a quorum has room.
     pub(super) disk_with_room: Option<MemberId>,
+    /// The successor, if the leader's followers are too full for a commit, and it connects to others.
+    pub(super) followers_with_room: Option<MemberId>,
     /// The successor, if the leader is damaged and a sound voter can lead.
     pub(super) sound_disk: Option<MemberId>,
     /// The successor, if it would serve more voters.
@@ -61,6 +63,7 @@ pub(super) struct SymptomTimers {
     apply: StallTimer<Option<LogId>>,
     /// The commit index, and the bytes that the voters behind it have received.
     replication: StallTimer<(Option<LogId>, u64)>,
+    commit: StallTimer<Option<LogId>>,
     lockout: StallTimer<()>,
     outreached: StallTimer<()>,
     preferred: StallTimer<Option<MemberId>>,
@@ -79,6 +82,7 @@ impl SymptomTimers {
         Symptoms {
             faster_disk: self.faster_disk(seen, awake),
             disk_with_room: disk_with_room(seen),
+            followers_with_room: self.followers_with_room(seen, awake),
             sound_disk: sound_disk(seen),
             more_reachable: self.more_reachable(seen, &reach, awake),
             preferred: self.preferred(seen, &reach, awake),
@@ -108,6 +112,33 @@ impl SymptomTimers {
             return None;
         }
         successor::choose(seen, Goal::SoonestElection, is_fast)
+    }
+
+    /// A follower that is too full for entries still answers heartbeats. So a leader can keep a quorum
+    /// that commits nothing, while one of its followers connects to a quorum with room.
+    fn followers_with_room(&mut self, seen: &Observation, awake: Duration) -> Option<MemberId> {
+        if self.commit.update(seen.committed, seen.has_uncommitted(), awake) < seen.limits.election
+        {
+            return None;
+        }
+
+        let cluster = &seen.cluster;
+        let is_quorum_with_room = |is_reached: &dyn Fn(&MemberView) -> bool| {
+            let storing =
+                cluster.voters().filter(|voter| !cluster.is_full(voter) && is_reached(voter));
+            storing.count() >= majority(cluster.voters().count())
+        };
+        let follows =
+            |voter: &MemberView| voter.id == cluster.leader || cluster.is_answering(voter);
+        if !seen.others().any(|voter| cluster.is_full(voter)) || is_quorum_with_room(&follows) {
+            return None;
+        }
+        successor::choose(seen, Goal::MostServed, |successor| {
+            let unreached = &successor.report.unreached;
+            successor.is_master()
+                && seen.has_committed(successor)
+                && is_quorum_with_room(&|voter| !unreached.contains(&voter.id.get()))
+        })
     }
 
     fn more_reachable(
@@ -168,10 +199,10 @@ impl SymptomTimers {
         let is_writing = seen.oldest_write.is_some()
             || seen.is_sending_snapshot
             || behind().any(is_being_written);
-        let has_uncommitted = seen.committed.map(|id| id.index) < seen.cluster.last_index;
         let received_bytes = behind().map(|voter| voter.report.received_bytes).sum();
         let progress = (seen.committed, received_bytes);
-        let waited = self.replication.update(progress, has_uncommitted && !is_writing, awake);
+        let waited =
+            self.replication.update(progress, seen.has_uncommitted() && !is_writing, awake);
 
         // TCP repeats a lost last packet twice within this time.
         let delay_us = behind().map(|voter| voter.report.scheduling_delay_us).max().unwrap_or(0);

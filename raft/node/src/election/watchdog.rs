@@ -178,6 +178,7 @@ fn log_handover(reason: Reason, to: Option<MemberId>) {
     let why = match reason {
         Reason::StuckDisk => "the disk is stuck",
         Reason::FullDisk => "the disk is nearly full",
+        Reason::FullFollowers => "too few of its followers have room on their disks",
         Reason::DamagedDisk => "the disk is damaged",
         Reason::Unreachable => "another master would serve more voters",
         Reason::FlappingLinks => "links to a majority keep failing",

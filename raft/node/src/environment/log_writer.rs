@@ -19,6 +19,9 @@ pub trait LogWriter: Send + Sync {
     /// Sets a callback that gets the duration of every sync.
     fn on_sync(&self, callback: raft_log::OnSync);
 
+    /// Sets a callback for records that a write finds to be lost.
+    fn on_damage(&self, _callback: raft_log::OnDamage) {}
+
     /// Reads records from `from` (included) to `to` (excluded): fewer when they exceed `bytes_max`,
     /// but at least one. May block.
     ///

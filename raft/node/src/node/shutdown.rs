@@ -144,14 +144,14 @@ impl Node {
     /// Waits until the log has nothing that the release before cannot read, if that may start next.
     async fn prepare_downgrade(&self) {
         let deadline = Instant::now() + PURGE_FOR_DOWNGRADE;
+        let mut progress = self.context.raft.metrics();
         while let Some(entry) = blocks_downgrade(&self.context) {
-            if Instant::now() >= deadline {
+            if !matches!(timeout_at(deadline, progress.changed()).await, Ok(Ok(()))) {
                 return tracing::warn!(
                     entry,
                     "the release before cannot read this member's log yet"
                 );
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 

@@ -293,6 +293,7 @@ impl Core {
 
         // openraft will own the log and the state machine, so other tasks take their handles now.
         let (damage, damage_reports) = damage::reports();
+        log.report_damage_to(damage.clone());
         let retention = LogRetention::default();
         let files = machine.files();
         let scrubber = Scrubber {

@@ -4,11 +4,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use raft_node::{FEATURE_LEVEL, OLDEST_LEVEL, Scrub, StartError};
 
-use crate::cluster::{Cluster, sees, sees_soon, wait_for};
+use crate::cluster::{Cluster, TIMEOUT, sees, sees_soon, wait_for};
 
 /// The newest file in a directory whose name ends so.
 fn newest(directory: &Path, end: &str) -> PathBuf {
@@ -151,6 +151,40 @@ async fn a_leader_with_a_damaged_snapshot_is_rebuilt() {
             "{slot}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leaders_that_cannot_read_an_entry_for_a_follower_keep_serving() {
+    let (mut cluster, exits) = Cluster::new_with_exits(3);
+    cluster.start_all().await;
+    cluster.stop(3).await;
+    cluster.fill(1, "s").await;
+    // A restart moves the entries from the memory into a table.
+    for slot in [1, 2] {
+        cluster.stop(slot).await;
+        cluster.start_one(slot).await;
+    }
+    cluster.create_one(1).await;
+    for slot in [1, 2] {
+        let tables = cluster.config(slot).data_dir.join("log/rocksdb");
+        flip(&newest(&tables, ".sst"), |length| length / 2);
+    }
+
+    cluster.start_one(3).await;
+    let begun = Instant::now();
+    loop {
+        let status = cluster.node(1).cluster_status(Instant::now() + TIMEOUT).await;
+        let notes = status.iter().flat_map(|status| &status.members).map(|member| &member.note);
+        if notes.filter(|note| note.contains("damaged")).count() == 2 {
+            break;
+        }
+        assert_eq!(*exits.lock().expect("a list"), []);
+        assert!(begun.elapsed() < TIMEOUT, "{status:?}");
+        cluster.create_one(1).await;
+    }
+    let name = cluster.create_one(2).await;
+    assert!(sees(cluster.node(1), &name).await);
+    assert_eq!(*exits.lock().expect("a list"), []);
 }
 
 /// Damages the write-ahead log of the log's database.

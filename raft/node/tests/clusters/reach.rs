@@ -46,6 +46,23 @@ async fn a_locked_out_follower_does_not_move_leadership_to_a_full_disk() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_side_lacks_room_hands_over_to_the_bridge() {
+    let cluster = Cluster::start(5).await;
+    cluster.settle().await;
+    let leader = cluster.leader().await;
+    let [full, bridge, far @ ..] = [0, 1, 2, 3].map(|step| (leader + step) % 5 + 1);
+    cluster.faults.fill_disk(full, Some(0));
+    for other in far {
+        cluster.faults.cut(leader, other);
+        cluster.faults.cut(full, other);
+    }
+
+    let name = cluster.create_one(bridge).await;
+    assert_eq!(cluster.leader_other_than(leader).await, bridge);
+    assert!(sees(cluster.node(far[0]), &name).await);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_demoted_leader_does_not_hand_over_to_a_full_disk() {
     let cluster = start_steady().await;
     cluster.settle().await;

@@ -14,8 +14,9 @@ use crate::raft::types::LogId;
 /// How often a member may give way within [`ATTEMPTS_WITHIN`]. Otherwise: all links are bad, each
 /// leader finds that its entries are stuck, and the cluster does nothing but elect.
 ///
-/// Flapping links have an allowance of their own. So has damage, because a successor of 0.6.0 does
-/// not report its own, and hands back. A stuck or full disk needs none.
+/// Flapping links have an allowance of their own. Damage and full followers share a third: a successor
+/// of 0.6.0 does not report its own damage, and one may not know yet that its peers are gone. The
+/// leader's own stuck or full disk needs none.
 const ATTEMPTS: usize = 3;
 const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 
@@ -24,6 +25,8 @@ const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 pub(super) enum Reason {
     StuckDisk,
     FullDisk,
+    /// Its followers are too full for a commit, and another voter's would not be.
+    FullFollowers,
     DamagedDisk,
     /// Followers cannot connect to it, and could to another voter.
     Unreachable,
@@ -79,7 +82,7 @@ pub(super) struct HandoverPolicy {
     term: Term,
     allowance: Allowance,
     flapping_allowance: Allowance,
-    damage_allowance: Allowance,
+    disk_allowance: Allowance,
 }
 
 #[derive(Default)]
@@ -141,7 +144,9 @@ impl HandoverPolicy {
         let is_exempt =
             matches!(action, Action::Transfer { reason: Reason::StuckDisk | Reason::FullDisk, .. });
         let allowance = match action {
-            Action::Transfer { reason: Reason::DamagedDisk, .. } => &mut self.damage_allowance,
+            Action::Transfer { reason: Reason::DamagedDisk | Reason::FullFollowers, .. } => {
+                &mut self.disk_allowance
+            }
             _ if symptoms.same_side.is_some() => &mut self.flapping_allowance,
             _ => &mut self.allowance,
         };
@@ -170,6 +175,7 @@ fn remedy(seen: &Observation, symptoms: &Symptoms, has_tried_across: bool) -> Op
     let transfers = [
         (symptoms.faster_disk, Reason::StuckDisk),
         (symptoms.disk_with_room, Reason::FullDisk),
+        (symptoms.followers_with_room, Reason::FullFollowers),
         (symptoms.sound_disk, Reason::DamagedDisk),
         (symptoms.more_reachable, Reason::Unreachable),
         (symptoms.preferred, Reason::LowerPriority),
@@ -201,6 +207,7 @@ fn remedy(seen: &Observation, symptoms: &Symptoms, has_tried_across: bool) -> Op
 /// A full or damaged disk is not a fault here: followers report it for as long as it lasts.
 fn has_fault(symptoms: &Symptoms) -> bool {
     symptoms.faster_disk.is_some()
+        || symptoms.followers_with_room.is_some()
         || symptoms.more_reachable.is_some()
         || symptoms.same_side.is_some()
         || symptoms.replication == Replication::Stalled

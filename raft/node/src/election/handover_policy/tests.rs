@@ -3,7 +3,7 @@ use super::Reason::*;
 use super::*;
 use crate::election::observation::fixtures::{damage_disks, entry, fill_disks, healthy, voter};
 use crate::members::view::AckedAt;
-use crate::members::view::fixtures::id;
+use crate::members::view::fixtures::{id, view};
 
 const CHECK: Duration = Duration::from_millis(25);
 const SECOND: Duration = Duration::from_secs(1);
@@ -48,6 +48,17 @@ fn stalled_entry(seen: &mut Observation, _: u64) {
     seen.cluster.last_index = Some(11);
 }
 
+/// Of five voters, the leader reaches only 3, and 2, which refuses entries again and again.
+fn full_follower(seen: &mut Observation, ms: u64) {
+    seen.cluster = view("1* 2% 3 4- 5-");
+    seen.cluster.last_index = Some(11);
+    for number in [2, 3] {
+        voter(seen, number).matched = entry(number + 8);
+        voter(seen, number).silence = Some(Duration::ZERO);
+    }
+    voter(seen, 2).report.received_bytes = ms;
+}
+
 /// No quorum has answered for this long.
 fn unanswered(seen: &mut Observation, ms: u64) {
     let age = Duration::from_millis(ms);
@@ -66,7 +77,13 @@ fn flapping(seen: &mut Observation, ms: u64) {
 #[test]
 fn a_leader_gives_way_for_a_fault_that_lasts() {
     let across = |reason| TransferWithoutCatchUp { same_side: BTreeSet::new(), reason };
-    let cases: [(&str, Fault, u64, Action); 14] = [
+    let cases: [(&str, Fault, u64, Action); 15] = [
+        (
+            "3 connects to a quorum with room",
+            full_follower,
+            400,
+            Transfer { to: id(3), reason: FullFollowers },
+        ),
         (
             "a damaged state, of which 3 needs a snapshot",
             |seen, _| {
@@ -155,8 +172,12 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
 
 #[test]
 fn a_leader_stays_where_no_other_would_do_better() {
-    let cases: [(&str, Fault); 15] = [
+    let cases: [(&str, Fault); 16] = [
         ("no fault", |_, _| {}),
+        ("a full follower, and two voters are dead", |seen, ms| {
+            full_follower(seen, ms);
+            voter(seen, 3).report.unreached = vec![4, 5];
+        }),
         ("a damaged state that no member needs", |seen, _| seen.has_damaged_state = true),
         ("two are damaged, and the third is down", |seen, _| {
             damage_disks(seen, &[1, 2]);

@@ -63,6 +63,11 @@ impl LogDisk {
         self.writer.on_sync(callback);
     }
 
+    /// Sets a callback for entries that a write finds to be lost.
+    pub(crate) fn on_damage(&self, callback: raft_log::OnDamage) {
+        self.writer.on_damage(callback);
+    }
+
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.recovered.lock().vote
     }

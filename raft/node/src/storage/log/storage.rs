@@ -16,6 +16,7 @@ use planted_bugs::planted;
 use crate::environment::simulation::run_blocking;
 use crate::node::metrics::Metrics;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
+use crate::repair::damage::DamageReporter;
 use crate::storage::log::disk::LogDisk;
 use crate::storage::log::entry::entry_size;
 use crate::storage::log::pending_writes::PendingWrites;
@@ -34,6 +35,9 @@ const ENTRIES_MIN: usize = 64;
 /// The size of the entries in one message to a follower, unless a single entry is larger.
 const READ_BYTES_MAX: usize = 1 << 20;
 
+/// The pause after a damaged entry. openraft logs each empty result, and a purge waits for the read.
+const REREAD_AFTER: Duration = Duration::from_millis(500);
+
 /// The log of this member. Clones share it.
 #[derive(Clone)]
 pub(crate) struct LogStorage {
@@ -42,6 +46,8 @@ pub(crate) struct LogStorage {
     pending_writes: Arc<PendingWrites>,
     size: Arc<LogSize>,
     metrics: Arc<Metrics>,
+    /// `None` before Raft runs, and once this clone has reported an unreadable entry.
+    damage: Option<DamageReporter>,
 }
 
 /// The newest entries of the log, without gaps.
@@ -151,7 +157,14 @@ impl LogStorage {
             pending_writes,
             size: Arc::default(),
             metrics,
+            damage: None,
         }
+    }
+
+    /// Names where damage goes that a write or the replication meets.
+    pub(crate) fn report_damage_to(&mut self, damage: DamageReporter) {
+        self.damage = Some(damage.clone());
+        self.disk.on_damage(Box::new(move |why| damage.report(why)));
     }
 
     pub(crate) fn disk(&self) -> Arc<LogDisk> {
@@ -231,12 +244,24 @@ impl RaftLogReader<TypeConfig> for LogStorage {
         Ok(entries)
     }
 
+    /// Only the replication reads this way. openraft ends after an error, and sends a heartbeat after
+    /// an empty result. So a follower that needs a damaged entry waits for another leader, or for
+    /// the snapshot after the entry's purge.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, io::Error> {
-        self.read(start, end, READ_BYTES_MAX).await
+        match self.read(start, end, READ_BYTES_MAX).await {
+            Err(error) if raft_log::Error::is_damage_in(&error) => {
+                if let Some(damage) = self.damage.take() {
+                    damage.report(format!("a member needs an entry of the log: {error}"));
+                }
+                tokio::time::sleep(REREAD_AFTER).await;
+                Ok(Vec::new())
+            }
+            read => read,
+        }
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -67,6 +67,10 @@ impl LogWriter for WriterThread {
         self.log.on_sync(callback);
     }
 
+    fn on_damage(&self, callback: raft_log::OnDamage) {
+        self.log.on_damage(callback);
+    }
+
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<(u64, Bytes)>> {
         Ok(self.log.read(from, to, bytes_max)?)
     }
