@@ -290,6 +290,18 @@ class Scenarios(unittest.TestCase):
         # Its first list may have one of the values.
         self.assertLess(proxy.relayed_bytes, 2 * len(large))
 
+    def test_a_handover_reads_no_queue(self) -> None:
+        large = "x" * 100_000
+        run("etcdctl", "put", f"{self.name}/holder", large)
+        waiter, proxy = self.behind_proxy()
+        waiter.send("lock", self.name)
+        wait_for("its list", lambda: proxy.relayed_bytes > len(large))
+        for number in range(3):
+            run("etcdctl", "put", f"{self.name}/later-{number}", large)
+        run("etcdctl", "del", f"{self.name}/holder")
+        self.assertRegex(waiter.receive(), r"^\d+$")
+        self.assertLess(proxy.relayed_bytes, 2 * len(large))
+
     def test_a_predecessor_that_leaves_hands_nothing_over(self) -> None:
         for key in ("holder", "predecessor"):
             run("etcdctl", "put", f"{self.name}/{key}", "small")

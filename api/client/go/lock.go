@@ -102,14 +102,25 @@ func (l *Lock) waitUntilFirst(ctx context.Context, name string) error {
 		if position < 0 {
 			return ErrLockLost
 		}
+		l.token = queue[position].CreateRevision
 		if position == 0 {
-			l.token = queue[0].CreateRevision
 			return nil
 		}
 		if err := l.session.client.waitForChange(ctx, string(queue[position-1].Key), revision); err != nil {
 			return err
 		}
+		if l.isFirst(ctx, name) {
+			return nil
+		}
 	}
+}
+
+// isFirst reports whether the lock's key is there, and no older one. That reads no queue. It is false if no master tells.
+func (l *Lock) isFirst(ctx context.Context, name string) bool {
+	before := &pb.Compare_CreateRevision{CreateRevision: int64(l.token) - 1}
+	isOldest := &pb.Compare{Keys: withPrefix(name + "/"), Relation: pb.Compare_GREATER, Operand: before}
+	response, _ := l.session.client.Txn(WithRequestID(ctx, ""), &pb.TxnRequest{Compares: []*pb.Compare{l.Guard(), isOldest}})
+	return response.GetSucceeded()
 }
 
 // waitForChange returns after a change of the key, or a compaction that may hide one.

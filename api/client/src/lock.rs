@@ -236,11 +236,7 @@ impl Lock {
 
     /// A condition for a transaction, which is true only while this lock is held.
     pub fn guard(&self) -> v1::Compare {
-        v1::Compare {
-            keys: Some(v1::KeyRange { start: self.candidate.put.key.clone(), end: None }),
-            relation: v1::compare::Relation::Equal.into(),
-            operand: Some(v1::compare::Operand::CreateRevision(self.token.cast_signed())),
-        }
+        lock_queue::guard(&self.candidate.put.key, self.token)
     }
 
     /// Releases the lock. The end of the session releases it too, and ends this call.

@@ -1,13 +1,13 @@
 //! Waiting in a lock's queue. Each waiter watches only the key before its own, so a handover wakes
-//! one.
+//! one, and that one does not read the queue again.
 
 use api_proto::v1;
 use bytes::Bytes;
 use tokio::time::sleep;
 
 use crate::error::is_outage;
-use crate::masters::PAUSE_MAX;
-use crate::{Client, Error, Freshness};
+use crate::masters::{PAUSE_MAX, random_id};
+use crate::{Client, Error, Freshness, store_service};
 
 /// Waits until a key is the oldest with its prefix, and returns its create revision.
 pub(crate) async fn until_first(
@@ -26,15 +26,38 @@ pub(crate) async fn until_first(
             };
 
         queue.sort_by_key(|entry| entry.create_revision);
-        let predecessor = match queue.iter().position(|entry| entry.key == *key) {
-            None => return Err(Error::LockLost),
-            Some(0) => return Ok(queue[0].create_revision),
-            Some(position) => Bytes::copy_from_slice(&queue[position - 1].key),
-        };
+        let position = queue.iter().position(|entry| entry.key == *key).ok_or(Error::LockLost)?;
+        let token = queue[position].create_revision;
+        let Some(before) = position.checked_sub(1) else { return Ok(token) };
+        let predecessor = Bytes::copy_from_slice(&queue[before].key);
 
         // A long queue's waiters would each keep a copy of it.
         drop(queue);
         until_changed(client, predecessor, revision).await?;
+        if is_first(client, prefix, key, token).await {
+            return Ok(token);
+        }
+    }
+}
+
+/// Whether the key with this create revision is there, and no older one. False if no master tells.
+async fn is_first(client: &Client, prefix: &Bytes, key: &Bytes, token: u64) -> bool {
+    let is_oldest = v1::Compare {
+        keys: Some(store_service::prefix(prefix.clone())),
+        relation: v1::compare::Relation::Greater.into(),
+        operand: Some(v1::compare::Operand::CreateRevision(token.cast_signed() - 1)),
+    };
+    let txn = v1::TxnRequest { compares: vec![guard(key, token), is_oldest], ..Default::default() };
+    let answer = client.with_own_request_id(&random_id()).txn(txn).await;
+    answer.is_ok_and(|response| response.succeeded)
+}
+
+/// The condition that the key with this create revision is there.
+pub(crate) fn guard(key: &Bytes, token: u64) -> v1::Compare {
+    v1::Compare {
+        keys: Some(v1::KeyRange { start: key.clone(), end: None }),
+        relation: v1::compare::Relation::Equal.into(),
+        operand: Some(v1::compare::Operand::CreateRevision(token.cast_signed())),
     }
 }
 

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import threading
 import time
@@ -177,11 +178,25 @@ class Session:
                     return Lock(self, key, created[key])
                 _, predecessor = max(ahead)
                 self._client._wait_for_change(predecessor, pages[0].revision, given_up)
+                lock = Lock(self, key, created[key])
+                if not given_up.event.is_set() and self._is_first(name, lock, deadline):
+                    self._check_alive()
+                    return lock
 
         self._check_alive()
         if deadline is not None and time.monotonic() >= deadline:
             raise TimedOut(f"timed out waiting for {name!r}")
         raise Cancelled("the client is closed")
+
+    def _is_first(self, name: str | bytes, lock: Lock, deadline: float | None) -> bool:
+        """Whether the lock's key is there, and no older one. That reads no queue. False if no master tells."""
+        is_oldest = store.Compare(keys=queue_of(name), relation="GREATER", create_revision=lock.token - 1)
+        until = min(self._renewed_at + self._ttl, math.inf if deadline is None else deadline)
+        try:
+            timeout = min(until - time.monotonic(), self._client.timeout)
+            return bool(self._client.txn(compares=[lock.guard(), is_oldest], timeout=timeout).succeeded)
+        except FAILURES:
+            return False
 
     def _release(self, key: bytes, timeout: float | None) -> None:
         try:
