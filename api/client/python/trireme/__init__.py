@@ -8,6 +8,7 @@ with trireme.Client() as client:
 
 import logging
 
+from . import aio
 from .client import Client, ref
 from .config import Config, ConfigError
 from .errors import Cancelled, LockLost, NotSent, OutcomeUnknown, SessionEnded, TimedOut, UntrustedServer
@@ -31,5 +32,6 @@ __all__ = [
     "TimedOut",
     "UntrustedServer",
     "Watch",
+    "aio",
     "ref",
 ]

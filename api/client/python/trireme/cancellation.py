@@ -1,8 +1,12 @@
 """Cancellation of blocking calls from another thread."""
 
+from __future__ import annotations
+
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+
+_thread = threading.local()
 
 
 class Cancellation:
@@ -17,6 +21,16 @@ class Cancellation:
         for callback in self._callbacks.copy().values():
             callback()
 
+    def adopt_thread(self) -> None:
+        """From now on it also interrupts whatever this thread waits for in the library."""
+        _thread.cancellation = self
+
+    def wait(self, timeout: float | None) -> None:
+        """Returns at this cancellation, at the thread's, or after the timeout."""
+        woken = threading.Event()
+        with self.register(woken.set), of_thread().register(woken.set):
+            woken.wait(timeout)
+
     @contextmanager
     def register(self, callback: Callable[[], object]) -> Iterator[None]:
         """Calls `callback` at least once if the cancellation comes before the end of the block."""
@@ -28,3 +42,8 @@ class Cancellation:
             yield
         finally:
             del self._callbacks[handle]
+
+
+def of_thread() -> Cancellation:
+    """The cancellation that has adopted this thread, or else one that never comes."""
+    return getattr(_thread, "cancellation", None) or Cancellation()

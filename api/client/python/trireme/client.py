@@ -52,7 +52,7 @@ class Client(Connection):
         pages = self.call("Store/List", store.ListRequest(keys={"start": encoded(prefix), "prefix": True}), timeout=timeout)
         return [entry for page in pages for entry in page.entries], pages[0].revision
 
-    def txn(self, request_id: str | None = None, *, timeout: float | None = None, **fields: Any) -> store.TxnResponse:
+    def txn(self, /, request_id: str | None = None, *, timeout: float | None = None, **fields: Any) -> store.TxnResponse:
         """A transaction with the fields of TxnRequest."""
         return self.call("Store/Txn", store.TxnRequest(**fields), request_id, timeout=timeout)
 
@@ -112,11 +112,11 @@ class Client(Connection):
     def discover(self, *, timeout: float | None = None) -> list[objects.Resource]:
         return list(self.call("Objects/Discover", objects.DiscoverRequest(), timeout=timeout).resources)
 
-    def get_object(self, target: objects.ObjectRef, *, timeout: float | None = None, **fields: Any) -> Any:
+    def get_object(self, /, target: objects.ObjectRef, *, timeout: float | None = None, **fields: Any) -> Any:
         """Here and below, `fields` are further fields of the call's request."""
         return self._object("Get", objects.GetObjectRequest(target=target, **fields), None, timeout)
 
-    def list_objects(self, target: objects.ObjectRef, *, timeout: float | None = None, **fields: Any) -> tuple[list[Any], str]:
+    def list_objects(self, /, target: objects.ObjectRef, *, timeout: float | None = None, **fields: Any) -> tuple[list[Any], str]:
         """The objects of all pages, and their resource version."""
         request = objects.ListObjectsRequest(target=target, **fields)
         found: list[Any] = []
@@ -129,36 +129,36 @@ class Client(Connection):
             request.continue_token = page.continue_token
 
     def create_object(
-        self, target: objects.ObjectRef, body: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+        self, /, target: objects.ObjectRef, body: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
     ) -> Any:
         request = objects.WriteObjectRequest(target=target, json=json.dumps(body).encode(), **fields)
         return self._object("Create", request, request_id, timeout)
 
     def update_object(
-        self, target: objects.ObjectRef, body: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+        self, /, target: objects.ObjectRef, body: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
     ) -> Any:
         request = objects.WriteObjectRequest(target=target, json=json.dumps(body).encode(), **fields)
         return self._object("Update", request, request_id, timeout)
 
     def patch_object(
-        self, target: objects.ObjectRef, patch: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+        self, /, target: objects.ObjectRef, patch: Any, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
     ) -> Any:
         request = objects.PatchObjectRequest(target=target, patch=json.dumps(patch).encode(), **fields)
         return self._object("Patch", request, request_id, timeout)
 
     def delete_object(
-        self, target: objects.ObjectRef, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+        self, /, target: objects.ObjectRef, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
     ) -> Any:
         request = objects.DeleteObjectRequest(target=target, **fields)
         return self._object("Delete", request, request_id, timeout)
 
     def delete_collection(
-        self, target: objects.ObjectRef, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
+        self, /, target: objects.ObjectRef, request_id: str | None = None, *, timeout: float | None = None, **fields: Any
     ) -> int:
         request = objects.DeleteCollectionRequest(target=target, **fields)
         return int(self.call("Objects/DeleteCollection", request, request_id, timeout=timeout).deleted)
 
-    def watch_objects(self, target: objects.ObjectRef, resource_version: str = "0", **fields: Any) -> Watch[tuple[str, Any]]:
+    def watch_objects(self, /, target: objects.ObjectRef, resource_version: str = "0", **fields: Any) -> Watch[tuple[str, Any]]:
         """Type and object of each change after a version. By default all objects come first, and one BOOKMARK ends them."""
         request = objects.WatchObjectsRequest(target=target, resource_version=resource_version or "0", **fields)
 

@@ -17,7 +17,7 @@ import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, symbol_database
 
 from .call import Attempt, Call, Code, Delivery, is_throttled, is_transient, is_untrusted, is_write, pause_seconds
-from .cancellation import Cancellation
+from .cancellation import Cancellation, of_thread
 from .config import Config, ConfigError, read_token
 from .errors import Cancelled, OutcomeUnknown, TimedOut, UntrustedServer
 from .failover import Link
@@ -138,9 +138,11 @@ class Connection:
         # None only wakes this thread.
         outcomes: queue.SimpleQueue[Outcome | None] = queue.SimpleQueue()
         cancels: dict[Attempt, Callable[[], object]] = {}
+        cancellation = of_thread()
+        wake = partial(outcomes.put, None)
         try:
-            with self._transport.waking(lambda: outcomes.put(None)):
-                while True:
+            with self._transport.waking(wake), cancellation.register(wake):
+                while not cancellation.event.is_set():
                     with self._lock:
                         now = time.monotonic()
                         attempt = call.next_attempt(now)
@@ -159,6 +161,7 @@ class Connection:
                             del cancels[outcome[0]]
                             if self._is_success(call, outcome):
                                 return outcome[1]
+                raise Cancelled("its task was cancelled")
         finally:
             for cancel in cancels.values():
                 cancel()

@@ -55,7 +55,7 @@ class TimedOut(LocalError, TimeoutError):
 
 
 class Cancelled(LocalError):
-    """The caller closed the client."""
+    """The caller closed the client, or cancelled its task."""
 
     _code = grpc.StatusCode.CANCELLED
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, TypeVar
 import grpc
 
 from .call import PAUSE_SECONDS
-from .cancellation import Cancellation
+from .cancellation import Cancellation, of_thread
 from .client import Client, encoded
 from .errors import Cancelled, LockLost, OutcomeUnknown, SessionEnded, TimedOut
 from .failover import LOG
@@ -90,7 +90,7 @@ class Session:
 
     def wait(self, timeout: float | None = None) -> bool:
         """Waits for the end of the session, and returns whether it has ended."""
-        self._ended.event.wait(timeout)
+        self._ended.wait(timeout)
         return not self.is_alive()
 
     def last_error(self) -> Exception | None:
@@ -163,7 +163,7 @@ class Session:
     def _wait_until_first(self, name: str | bytes, key: bytes, deadline: float | None) -> Lock:
         """Watches only the key before this one, so that a handover wakes one waiter."""
         given_up = Cancellation()
-        with self._ended.register(given_up.cancel), ExitStack() as cleanup:
+        with self._ended.register(given_up.cancel), of_thread().register(given_up.cancel), ExitStack() as cleanup:
             if deadline is not None:
                 timer = threading.Timer(min(deadline - time.monotonic(), threading.TIMEOUT_MAX), given_up.cancel)
                 cleanup.callback(timer.cancel)
@@ -186,7 +186,7 @@ class Session:
         self._check_alive()
         if deadline is not None and time.monotonic() >= deadline:
             raise TimedOut(f"timed out waiting for {name!r}")
-        raise Cancelled("the client is closed")
+        raise Cancelled("the client is closed, or its task was cancelled")
 
     def _is_first(self, name: str | bytes, lock: Lock, deadline: float | None) -> bool:
         """Whether the lock's key is there, and no older one. That reads no queue. False if no master tells."""
@@ -311,7 +311,8 @@ class Lock:
         if self._is_watched.acquire(blocking=False):
             threading.Thread(target=self._watch_key, name="trireme-lock", daemon=True).start()
             self._was_read.wait(FIRST_READ_SECONDS)
-        return self._lost.event.wait(None if timeout is None else begun + timeout - time.monotonic()) or not self._session.is_alive()
+        self._lost.wait(None if timeout is None else begun + timeout - time.monotonic())
+        return self._lost.event.is_set() or not self._session.is_alive()
 
     def release(self, *, timeout: float | None = None) -> None:
         """Releases the lock, as the end of the session does. After an error the session keeps trying in the background."""

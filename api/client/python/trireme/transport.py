@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 import grpc
 
 from .call import is_transient
+from .cancellation import of_thread
 from .certificates import Certificates
 from .channel import Channel
 from .config import Config
@@ -109,8 +110,10 @@ class ThreadTransport:
     def wait_until_has_master(self, wanted: bool, timeout: float | None) -> bool:
         """Keeps the sign of life going meanwhile. Returns False after the timeout, or when the client is closed."""
         deadline = NEVER if timeout is None else time.monotonic() + timeout
+        cancellation = of_thread()
         with self.lock:
-            while not self.is_closed:
+            # It notices the cancellation at its next check, within a second and a half.
+            while not self.is_closed and not cancellation.event.is_set():
                 now = time.monotonic()
                 self.failover.supervise(now, Waiter.STREAM)
                 if self.failover.has_master == wanted or now >= deadline:
