@@ -158,7 +158,9 @@ async fn leaders_that_cannot_read_an_entry_for_a_follower_keep_serving() {
     let (mut cluster, exits) = Cluster::new_with_exits(3);
     cluster.start_all().await;
     cluster.stop(3).await;
-    cluster.fill(1, "s").await;
+    for _ in 0..200 {
+        cluster.create_one(1).await;
+    }
     // A restart moves the entries from the memory into a table.
     for slot in [1, 2] {
         cluster.stop(slot).await;

@@ -52,6 +52,14 @@ async fn a_leader_whose_side_lacks_room_hands_over_to_the_bridge() {
     let leader = cluster.leader().await;
     let [full, bridge, far @ ..] = [0, 1, 2, 3].map(|step| (leader + step) % 5 + 1);
     cluster.faults.fill_disk(full, Some(0));
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        cluster.create_one(leader).await;
+        let status = cluster.node(leader).cluster_status(deadline).await.unwrap();
+        if status.members[full as usize - 1].note.contains("full") {
+            break;
+        }
+    }
     for other in far {
         cluster.faults.cut(leader, other);
         cluster.faults.cut(full, other);
