@@ -169,7 +169,8 @@ async fn leaders_that_cannot_read_an_entry_for_a_follower_keep_serving() {
     cluster.create_one(1).await;
     for slot in [1, 2] {
         let tables = cluster.config(slot).data_dir.join("log/rocksdb");
-        flip(&newest(&tables, ".sst"), |length| length / 2);
+        // A leader's first probe for the follower reads the later half into RocksDB's cache.
+        flip(&newest(&tables, ".sst"), |length| length / 4);
     }
 
     cluster.start_one(3).await;
