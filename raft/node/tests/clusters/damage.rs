@@ -9,15 +9,21 @@ use std::time::{Duration, Instant};
 use raft_node::{FEATURE_LEVEL, OLDEST_LEVEL, Scrub, StartError};
 
 use crate::cluster::{Cluster, TIMEOUT, sees, sees_soon, wait_for};
+use crate::state_damage::{put, value};
 
 /// The newest file in a directory whose name ends so.
 fn newest(directory: &Path, end: &str) -> PathBuf {
+    ending_with(directory, end).pop().expect("such a file")
+}
+
+/// The oldest comes first.
+fn ending_with(directory: &Path, end: &str) -> Vec<PathBuf> {
     let files =
         fs::read_dir(directory).expect("a directory").map(|entry| entry.expect("an entry").path());
     let mut files: Vec<PathBuf> =
         files.filter(|path| path.to_string_lossy().ends_with(end)).collect();
     files.sort();
-    files.pop().expect("such a file")
+    files
 }
 
 fn flip(file: &Path, at: impl FnOnce(usize) -> usize) {
@@ -157,36 +163,37 @@ async fn a_leader_with_a_damaged_snapshot_is_rebuilt() {
 async fn leaders_that_cannot_read_an_entry_for_a_follower_keep_serving() {
     let (mut cluster, exits) = Cluster::new_with_exits(3);
     cluster.start_all().await;
-    cluster.stop(3).await;
-    for _ in 0..200 {
-        cluster.create_one(1).await;
-    }
-    // A restart moves the entries from the memory into a table.
-    for slot in [1, 2] {
-        cluster.stop(slot).await;
-        cluster.start_one(slot).await;
-    }
-    cluster.create_one(1).await;
-    for slot in [1, 2] {
-        let tables = cluster.config(slot).data_dir.join("log/rocksdb");
-        // A leader's first probe for the follower reads the later half into RocksDB's cache.
-        flip(&newest(&tables, ".sst"), |length| length / 4);
+    cluster.settle().await;
+    let leader = cluster.leader().await;
+    let [other, lagging] = [0, 1].map(|step| (leader + step) % 3 + 1);
+    cluster.stop(lagging).await;
+    // More than two tables of the log, and more than its caches.
+    for _ in 0..300 {
+        put(cluster.node(leader), "large", value("large")).await;
     }
 
-    cluster.start_one(3).await;
+    // The next leader's bit is behind all that the first one can send.
+    for (slot, quarters) in [(leader, 2), (other, 3)] {
+        let directory = cluster.config(slot).data_dir.join("log/rocksdb");
+        let tables = wait_for("two tables", || {
+            Some(ending_with(&directory, ".sst")).filter(|tables| tables.len() > 1)
+        });
+        flip(&tables.await[0], |length| length * quarters / 4);
+    }
+    cluster.start_one(lagging).await;
     let begun = Instant::now();
     loop {
-        let status = cluster.node(1).cluster_status(Instant::now() + TIMEOUT).await;
+        let status = cluster.node(leader).cluster_status(Instant::now() + TIMEOUT).await;
         let notes = status.iter().flat_map(|status| &status.members).map(|member| &member.note);
         if notes.filter(|note| note.contains("damaged")).count() == 2 {
             break;
         }
         assert_eq!(*exits.lock().expect("a list"), []);
         assert!(begun.elapsed() < TIMEOUT, "{status:?}");
-        cluster.create_one(1).await;
+        cluster.create_one(leader).await;
     }
-    let name = cluster.create_one(2).await;
-    assert!(sees(cluster.node(1), &name).await);
+    let name = cluster.create_one(other).await;
+    assert!(sees(cluster.node(leader), &name).await);
     assert_eq!(*exits.lock().expect("a list"), []);
 }
 

@@ -21,7 +21,7 @@ const LIVE: [&str; 3] = ["a", "b", "c"];
 const SUPERSEDED: &str = "superseded";
 
 /// A value that does not compress, so that it can be found in a table.
-fn value(name: &str) -> Vec<u8> {
+pub(crate) fn value(name: &str) -> Vec<u8> {
     let mut state = name.bytes().map(u64::from).sum::<u64>();
     let mut next = || {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
@@ -30,7 +30,7 @@ fn value(name: &str) -> Vec<u8> {
     (0..VALUE_BYTES).map(|_| next()).collect()
 }
 
-async fn put(node: &Node, name: &str, value: Vec<u8>) -> Revision {
+pub(crate) async fn put(node: &Node, name: &str, value: Vec<u8>) -> Revision {
     let action = Action::Put(Payload::Opaque(value.into()));
     let put = ObjectCommand { key: key(name), epoch: None, expect: Expect::Any, action };
     let outcomes = node.propose(vec![Command::Object(put)], Instant::now() + TIMEOUT).await;
