@@ -1,6 +1,7 @@
 //! Free space on the disk. Clients' writes are refused while there is still room for votes,
 //! elections, flushes and snapshots.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -103,6 +104,14 @@ impl DiskSpace {
 pub(crate) fn free_bytes(directory: &Path) -> Option<u64> {
     let stat = rustix::fs::statvfs(directory).ok()?;
     stat.f_bavail.checked_mul(stat.f_frsize)
+}
+
+/// The size of all files below a path. Those that vanish meanwhile do not count.
+pub(crate) fn size_bytes(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| size_bytes(&entry.path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.len()),
+    }
 }
 
 /// The free space that backups, and a node on the same machine, leave to a store with this reserve.

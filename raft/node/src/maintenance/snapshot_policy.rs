@@ -8,6 +8,8 @@ use std::time::Duration;
 use openraft::async_runtime::watch::WatchReceiver;
 use raft_state::OLDEST_LEVEL;
 
+use crate::environment::simulation::run_blocking;
+use crate::maintenance::disk_space::{disk_headroom_bytes, free_bytes, size_bytes};
 use crate::node::context::Context;
 use crate::node::metrics::increment;
 use crate::raft::types::LogId;
@@ -22,7 +24,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(500);
 const IDLE_PAUSE: Duration = Duration::from_secs(3);
 
 /// The log kept for members that are being sent a snapshot may be this many times as large as the
-/// log that is kept in any case.
+/// log that is kept in any case, or else as large as the state.
 const RETAINED_MAX_TIMES: u64 = 4;
 
 /// `keep_log_bytes` are kept for every this many bytes of the store. By default that is an eighth
@@ -33,6 +35,17 @@ const STORE_UNIT_BYTES: u64 = 512 << 20;
 /// log has moved on by then, it needs a snapshot, and memory for two states.
 fn kept_bytes(keep_log_bytes: u64, store_bytes: u64) -> u64 {
     keep_log_bytes.saturating_mul((store_bytes / STORE_UNIT_BYTES).max(1))
+}
+
+/// Whether so much log is less to send than another snapshot, and the disk has room for more.
+async fn is_worth_keeping(context: &Context, log_bytes: u64) -> bool {
+    let directory = context.config.data_dir.clone();
+    let headroom = disk_headroom_bytes(context.config.limits.reserve_bytes);
+    let check = move || {
+        Ok(log_bytes <= size_bytes(&directory.join("state"))
+            && free_bytes(&directory) > Some(headroom))
+    };
+    run_blocking(check).await.unwrap_or(false)
 }
 
 /// The last entry in the log that the release before cannot read, if the cluster is at its level.
@@ -96,23 +109,21 @@ pub(crate) async fn run(
         let keep = kept_bytes(limits.keep_log_bytes, context.applied.borrow().size_bytes);
         let retained_max =
             keep.saturating_add(limits.snapshot_log_bytes).saturating_mul(RETAINED_MAX_TIMES);
-        let Some(upto) = size.purgeable(snapshot, keep).max(blocking.min(snapshot)) else {
+        let Some(mut upto) = size.purgeable(snapshot, keep).max(blocking.min(snapshot)) else {
             continue;
         };
-        let upto = match retention.lowest() {
-            Some(retained) if size.bytes_after(Some(retained)) <= retained_max => {
-                upto.min(retained)
-            }
-            Some(retained) => {
+        if let Some(retained) = retention.lowest().filter(|retained| *retained < upto) {
+            let bytes = size.bytes_after(Some(retained));
+            if bytes <= retained_max || is_worth_keeping(&context, bytes).await {
+                upto = retained;
+            } else {
                 tracing::debug!(
                     retained,
-                    retained_max,
-                    "the log after a snapshot that is being sent is too large to keep"
+                    bytes,
+                    "the log that a member needs after its snapshot is too large to keep"
                 );
-                upto
             }
-            None => upto,
-        };
+        }
         if Some(upto) > purged && raft.trigger().purge_log(upto).await.is_err() {
             return;
         }

@@ -333,7 +333,13 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
                 snapshot_transfer::send(client, self.header(), &self.peers.headers, vote, snapshot)
                     .await;
             match &sent {
-                Ok(_) => retained.drop_later(),
+                Ok(_) => {
+                    let peers = self.peers.clone();
+                    let member = self.peer;
+                    let last_stored =
+                        move || peers.stored_logs.stored(member).entries.saturating_sub(1);
+                    tokio::spawn(retained.follow(last_stored));
+                }
                 Err(error) => self.snapshot_check.check(error, &checkpoint).await,
             }
             // Every failure becomes `Unreachable`, which openraft retries. Other errors would end

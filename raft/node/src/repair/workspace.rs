@@ -1,11 +1,11 @@
 //! The workspace of a repair: the directory in which a new state is put together.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::{fs, io};
 
 use crate::config::NodeConfig;
 use crate::environment::simulation::run_blocking;
-use crate::maintenance::disk_space::free_bytes;
+use crate::maintenance::disk_space::{free_bytes, size_bytes};
 
 #[derive(Clone)]
 pub(crate) struct Workspace {
@@ -70,13 +70,5 @@ impl Workspace {
             Ok(free.saturating_sub(this.reserve_bytes / 2))
         })
         .await
-    }
-}
-
-/// The size of all files below a path. Those that vanish meanwhile do not count.
-fn size_bytes(path: &Path) -> u64 {
-    match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| size_bytes(&entry.path())).sum(),
-        Err(_) => fs::metadata(path).map_or(0, |file| file.len()),
     }
 }

@@ -1,5 +1,5 @@
-//! Log retention: while a member is being sent a snapshot, the entries after that snapshot are not
-//! purged.
+//! Log retention: while a member is being sent a snapshot, and while it then catches up, the entries
+//! that it needs are not purged.
 //!
 //! Where the log grows faster than a snapshot travels, those entries would otherwise be purged
 //! before the snapshot arrives, and the member would need another snapshot, again and again.
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// How long a member that has its snapshot may take to get the first entries after it.
+/// How long a member that has its snapshot may go without storing an entry. The leader learns of
+/// that at least once a second.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// The indexes after which entries are kept. Clones share them.
@@ -40,12 +41,16 @@ impl LogRetention {
 }
 
 impl RetentionGuard {
-    /// Keeps the entries a little longer.
-    pub(crate) fn drop_later(self) {
-        tokio::spawn(async move {
+    /// Keeps the entries after the last one that the member has stored, for as long as that rises.
+    pub(crate) async fn follow(mut self, last_stored: impl Fn() -> u64) {
+        loop {
             tokio::time::sleep(GRACE).await;
-            drop(self);
-        });
+            let index = last_stored();
+            if index <= self.index {
+                return;
+            }
+            self = self.retention.keep_after(index);
+        }
     }
 }
 
@@ -63,7 +68,23 @@ impl Drop for RetentionGuard {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn entries_are_kept_while_the_member_catches_up() {
+        let retention = LogRetention::default();
+        let stored = Arc::new(AtomicU64::new(4));
+        let seen = stored.clone();
+        tokio::spawn(retention.keep_after(4).follow(move || seen.load(Ordering::Relaxed)));
+        tokio::time::sleep(GRACE / 2).await;
+        for (index, kept) in [(10, Some(10)), (11, Some(11)), (11, None)] {
+            stored.store(index, Ordering::Relaxed);
+            tokio::time::sleep(GRACE).await;
+            assert_eq!(retention.lowest(), kept);
+        }
+    }
 
     #[test]
     fn the_lowest_index_counts_until_all_its_guards_are_dropped() {
