@@ -292,13 +292,15 @@ class Scenarios(unittest.TestCase):
 
     def test_a_handover_reads_no_queue(self) -> None:
         large = "x" * 100_000
-        run("etcdctl", "put", f"{self.name}/holder", large)
+        for key, value in (("holder", large), ("predecessor", "small")):
+            run("etcdctl", "put", f"{self.name}/{key}", value)
         waiter, proxy = self.behind_proxy()
         waiter.send("lock", self.name)
         wait_for("its list", lambda: proxy.relayed_bytes > len(large))
         for number in range(3):
             run("etcdctl", "put", f"{self.name}/later-{number}", large)
-        run("etcdctl", "del", f"{self.name}/holder")
+        for key in ("holder", "predecessor"):
+            run("etcdctl", "del", f"{self.name}/{key}")
         self.assertRegex(waiter.receive(), r"^\d+$")
         self.assertLess(proxy.relayed_bytes, 2 * len(large))
 
