@@ -41,6 +41,9 @@ const OVERDUE: Duration = Duration::from_secs(2);
 /// an election of etcd.
 const WITNESS_WAIT_MIN: Duration = Duration::from_secs(1);
 
+/// The kernel repeats a lost SYN after this time.
+const SYN_REPEAT: Duration = Duration::from_secs(1);
+
 /// The longest recent delay, fading over `MEMORY_S` seconds.
 #[derive(Default)]
 struct Peak<const MEMORY_S: u64>(Option<(Duration, Instant)>);
@@ -94,10 +97,13 @@ impl Timeouts {
         measured.longest_round_trip = longest.min(SAMPLE_MAX);
     }
 
-    /// Records how long a peer's machine took to accept a connection.
+    /// Records how long a peer's machine took to accept a connection. A handshake with a repeated
+    /// SYN, as at the end of a partition, says nothing about the distance.
     pub(crate) fn record_dial(&self, took: Duration) {
-        let mut measured = self.measured.lock();
-        measured.longest_dial = measured.longest_dial.max(took.min(SAMPLE_MAX));
+        if took < SYN_REPEAT {
+            let mut measured = self.measured.lock();
+            measured.longest_dial = measured.longest_dial.max(took);
+        }
     }
 
     /// How long a starting member waits for silent peers, which may be witnesses: they may know
@@ -205,9 +211,9 @@ mod tests {
     }
 
     #[test]
-    fn a_distant_peer_lengthens_the_wait_for_witnesses() {
+    fn a_distant_peer_lengthens_the_wait_for_witnesses_and_a_lost_syn_does_not() {
         let timeouts = Timeouts::default();
-        for (dial, expected) in [(1, 1000), (300, 1500), (1, 1500)] {
+        for (dial, expected) in [(1, 1000), (1020, 1000), (300, 1500), (1, 1500)] {
             timeouts.record_dial(MS * dial);
             assert_eq!(timeouts.witness_wait(), MS * expected);
         }
