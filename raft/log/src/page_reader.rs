@@ -25,6 +25,8 @@ pub(crate) fn read_page(db: &DB, first: RevisionKey, max: usize) -> Result<Chang
     // The length and the size of the page before its last revision.
     let mut whole_len = 0;
     let mut whole_bytes = 0;
+    // Its length at the last end of a transaction. A full page ends there, if there is one.
+    let mut transactions_len = None;
     for item in
         db.iterator_cf(versions, IteratorMode::From(&version_key(first), Direction::Forward))
     {
@@ -33,8 +35,12 @@ pub(crate) fn read_page(db: &DB, first: RevisionKey, max: usize) -> Result<Chang
 
         let begins_revision = page.last().is_some_and(|last| at.revision > last.at.revision);
         if begins_revision {
+            if page.last().is_some_and(|last| last.at.ends_transaction()) {
+                transactions_len = Some(page.len());
+            }
             // The last part of a split revision has its page to itself.
             if page.len() >= max || bytes >= PAGE_BYTES_MAX || first.sub > 0 {
+                page.truncate(transactions_len.unwrap_or(page.len()));
                 break;
             }
             whole_len = page.len();

@@ -35,6 +35,7 @@ mod load;
 mod members;
 pub(crate) mod precondition;
 mod requests;
+mod transaction;
 mod txn;
 
 /// The range deletions of one log entry build events and records up to this size at once, as a full
@@ -232,6 +233,7 @@ impl State {
             Command::Objects(commands) => self.apply_objects(commands, applied),
             Command::Charged(command, charges) => self.apply_charged(command, charges, applied),
             Command::EtcdTxn(txn) => self.apply_txn(txn, applied),
+            Command::Transaction(transaction) => self.apply_transaction(transaction, applied),
             // Stored logs may hold this refused command, and a replay must refuse it too.
             Command::LeaseGrant { id, .. } if *id < 0 => Err(Refusal::BadLease),
             Command::LeaseGrant { id, ttl_s } | Command::LeaseGrantSigned { id, ttl_s } => {
@@ -288,11 +290,21 @@ impl State {
         command: &ObjectCommand,
         applied: &mut ApplyResult,
     ) -> Result<Outcome, Refusal> {
+        self.write_object(command, 0, applied)
+    }
+
+    /// As [`Self::apply_object`], in a transaction that takes `remaining` more revisions.
+    fn write_object(
+        &mut self,
+        command: &ObjectCommand,
+        remaining: u16,
+        applied: &mut ApplyResult,
+    ) -> Result<Outcome, Refusal> {
         self.check_epoch(command.epoch)?;
         let live = self.live.get(&command.key).cloned();
-        check_expectation(command.expect, live.as_deref())?;
+        command.expect.check(live.as_deref())?;
 
-        let mut change = Change::at(self.live.scalars.revision + 1);
+        let mut change = Change { remaining, ..Change::at(self.live.scalars.revision + 1) };
         match &command.action {
             Action::Put(payload) => {
                 self.put(&mut change, command.key.clone(), payload.clone(), 0, live)?
@@ -308,19 +320,30 @@ impl State {
         commands: &[ObjectCommand],
         applied: &mut ApplyResult,
     ) -> Result<Outcome, Refusal> {
+        let outcomes: Vec<_> = self.all_or_nothing(applied, |state, applied| {
+            commands.iter().map(|command| state.apply_object(command, applied)).collect()
+        })?;
+        outcomes.into_iter().next().ok_or(Refusal::NotFound)
+    }
+
+    /// Undoes the writes of objects that `write` has committed, if it is refused.
+    fn all_or_nothing<T>(
+        &mut self,
+        applied: &mut ApplyResult,
+        write: impl FnOnce(&mut Self, &mut ApplyResult) -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
         // The clone is cheap, because it shares the tree.
         let live_before = self.live.clone();
         let events_before = applied.events.len();
         let records_before = applied.delta.records.len();
 
-        let outcomes: Result<Vec<_>, _> =
-            commands.iter().map(|command| self.apply_object(command, applied)).collect();
-        if outcomes.is_err() {
+        let result = write(self, applied);
+        if result.is_err() {
             self.live = live_before;
             applied.events.truncate(events_before);
             applied.delta.records.truncate(records_before);
         }
-        outcomes?.into_iter().next().ok_or(Refusal::NotFound)
+        result
     }
 
     /// Refuses the controllers of a deposed leader. Otherwise: a leader decides to create a pod and
@@ -398,7 +421,7 @@ impl State {
     /// Commits a change and returns the store's revision. A change without records takes no
     /// revision.
     fn commit(&mut self, change: Change, applied: &mut ApplyResult) -> Revision {
-        if change.next_key().sub > 0 {
+        if change.len() > 0 {
             debug_assert_eq!(change.revision, self.live.scalars.revision + 1);
             self.live.scalars.revision = change.revision;
             applied.events.extend(change.events);
@@ -440,23 +463,30 @@ impl State {
     }
 }
 
-/// The compare of a compare-and-swap. It runs here, in log order, because a master decides on a
-/// state that may be old: two clients read revision 5, and both write.
-fn check_expectation(expect: Expect, live: Option<&Entry>) -> Result<(), Refusal> {
-    let is_ignored = planted!(PreconditionIgnored) && planted_bugs::one_in(20);
-    match (expect, live.map(|entry| entry.mod_revision)) {
-        (Expect::Absent, Some(mod_revision)) => Err(Refusal::Exists { mod_revision }),
-        (Expect::At(_), None) => Err(Refusal::NotFound),
-        (Expect::At(wanted), Some(mod_revision)) if wanted != mod_revision && !is_ignored => {
-            Err(Refusal::Conflict { mod_revision })
+impl Expect {
+    /// The compare of a compare-and-swap. Apply runs it in log order, because a master decides on a
+    /// state that may be old: two clients read revision 5, and both write.
+    ///
+    /// # Errors
+    /// When the key's live entry is not the expected one.
+    pub fn check(self, live: Option<&Entry>) -> Result<(), Refusal> {
+        let is_ignored = planted!(PreconditionIgnored) && planted_bugs::one_in(20);
+        match (self, live.map(|entry| entry.mod_revision)) {
+            (Expect::Absent, Some(mod_revision)) => Err(Refusal::Exists { mod_revision }),
+            (Expect::At(_), None) => Err(Refusal::NotFound),
+            (Expect::At(wanted), Some(mod_revision)) if wanted != mod_revision && !is_ignored => {
+                Err(Refusal::Conflict { mod_revision })
+            }
+            (Expect::Absent, None) | (Expect::At(_), Some(_)) | (Expect::Any, _) => Ok(()),
         }
-        (Expect::Absent, None) | (Expect::At(_), Some(_)) | (Expect::Any, _) => Ok(()),
     }
 }
 
 /// The writes of one command so far.
 struct Change {
     revision: Revision,
+    /// The revisions that its transaction takes after this one. If there are any, it has one write.
+    remaining: u16,
     events: Vec<Event>,
     records: Vec<(RevisionKey, VersionRecord)>,
     bulk_deletions: Vec<BulkDeletion>,
@@ -468,6 +498,7 @@ impl Change {
     fn at(revision: Revision) -> Self {
         Self {
             revision,
+            remaining: 0,
             events: Vec::new(),
             records: Vec::new(),
             bulk_deletions: Vec::new(),
@@ -475,10 +506,16 @@ impl Change {
         }
     }
 
+    fn len(&self) -> usize {
+        self.records.len() + self.bulk_keys
+    }
+
     /// The storage key of the next write.
     fn next_key(&self) -> RevisionKey {
-        let sub =
-            u32::try_from(self.records.len() + self.bulk_keys).expect("a command of bounded size");
+        if self.remaining > 0 {
+            return RevisionKey::before_end(self.revision, self.remaining);
+        }
+        let sub = u32::try_from(self.len()).expect("a command of bounded size");
         RevisionKey { revision: self.revision, sub }
     }
 }

@@ -6,6 +6,7 @@
 
 pub mod feature;
 pub mod request_id;
+pub mod transaction;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use crate::charge::Charge;
 use crate::cluster_metadata::JoinToken;
 use crate::payload::Payload;
 use crate::txn::Txn;
-use crate::{Epoch, Precondition, RequestId, RequestPosition, Revision};
+use crate::{Epoch, Precondition, RequestId, RequestPosition, Revision, Transaction};
 
 /// The identity of one command across its retries, assigned by the master that took the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -117,6 +118,8 @@ pub enum Command {
     /// As `Identified`, with the position that the proposer had when the attempt arrived. Its
     /// outcome is unknown if the table may have forgotten a later record of the same id.
     IdentifiedSince(RequestId, RequestPosition, String, Box<Command>),
+    /// Write objects and keys, all or none.
+    Transaction(Box<Transaction>),
 }
 
 impl Command {
@@ -136,6 +139,25 @@ impl Command {
         match self.unattributed() {
             Self::Object(write) | Self::Charged(write, _) => std::slice::from_ref(write),
             Self::Objects(writes) => writes,
+            Self::Transaction(transaction) => &transaction.objects,
+            _ => &[],
+        }
+    }
+
+    /// The compares and operations on keys in it.
+    pub fn key_operations(&self) -> Option<&Txn> {
+        match self.unattributed() {
+            Self::EtcdTxn(txn) => Some(txn),
+            Self::Transaction(transaction) => Some(&transaction.keys),
+            _ => None,
+        }
+    }
+
+    /// What it adds to quotas.
+    pub fn charges(&self) -> &[Charge] {
+        match self.unattributed() {
+            Self::Charged(_, charges) => charges,
+            Self::Transaction(transaction) => &transaction.charges,
             _ => &[],
         }
     }

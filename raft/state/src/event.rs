@@ -13,7 +13,7 @@ pub const CHANGE_OVERHEAD_BYTES: usize = 512;
 /// repetitions.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// The revision of the change. All changes of a transaction share one, and follow each other.
+    /// The revision of the change. The keys of a transaction share one, and follow each other.
     pub revision: Revision,
     /// The new version. For the deletion of an object: the last value with
     /// `metadata.resourceVersion` set to `revision`, as Kubernetes sends it in DELETED events.
@@ -33,6 +33,11 @@ impl Event {
             previous: Some(live),
             deleted: true,
         }
+    }
+
+    /// The last revision of its transaction.
+    pub fn transaction_end(&self) -> Revision {
+        self.entry.revision_key().transaction_end()
     }
 
     /// Its approximate size in memory when it shares nothing.

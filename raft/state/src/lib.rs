@@ -11,7 +11,8 @@
 //! - `apply` is total: every command has an outcome, a refusal is an outcome too;
 //! - a [`Snapshot`] is O(1) to take, needs no lock to read, and never changes afterwards;
 //! - the [`watch_cache::WatchCache`] publishes events ordered by revision, without gaps;
-//! - a transaction takes one revision, and makes all of its changes or none.
+//! - a transaction makes all of its changes or none. Its keys share a revision, and each of its
+//!   objects has one.
 
 pub mod apply;
 pub mod charge;
@@ -53,6 +54,7 @@ pub use cluster_metadata::setting::ClusterSetting;
 pub use cluster_metadata::{ClusterMetadata, ClusterMetadataChange, JoinToken};
 pub use command::feature::{FEATURE_LEVEL, Feature, OLDEST_LEVEL};
 pub use command::request_id::{RequestId, RequestPosition};
+pub use command::transaction::Transaction;
 pub use command::{
     Action, Attribution, Author, Command, CommandId, Expect, HistoryCommand, ObjectCommand,
     SequencedCommand,

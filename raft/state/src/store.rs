@@ -212,9 +212,17 @@ pub struct EventBatch {
     pub events: Vec<Event>,
     /// Every event of the prefix up to this revision is taken: the revision of a bookmark.
     pub progress: Revision,
+    /// Whether `progress` may lie within a transaction. A later batch then reaches its end without
+    /// a further write. Only a large transaction that is read from disk is split.
+    pub is_within_transaction: bool,
 }
 
 impl EventBatch {
+    /// No events, up to a revision at which a transaction ends.
+    pub fn empty(progress: Revision) -> Self {
+        Self { progress, ..Self::default() }
+    }
+
     /// The revision of all events, when later batches continue it. The batch with its last part has
     /// no later revision.
     pub fn partial_revision(&self) -> Option<Revision> {

@@ -1,7 +1,10 @@
 //! Version records: how the state keeps each version of a key on disk, ordered by revision as in
 //! etcd's backend.
 
+use std::ops::Range;
+
 use bytes::Bytes;
+use planted_bugs::planted;
 use serde::{Deserialize, Serialize};
 
 use crate::Revision;
@@ -15,10 +18,36 @@ use crate::payload::Payload;
 pub struct RevisionKey {
     pub revision: Revision,
     /// Counts from 0 within the revision: a transaction or a revoked lease changes several keys.
+    /// See also [`RevisionKey::before_end`].
     pub sub: u32,
 }
 
+/// The values of `sub` that say where a [`Transaction`](crate::Transaction) ends. No revision has
+/// that many changes. The end is in the storage key because every stored form of a version keeps
+/// that, and the release before reads it like any other.
+const BEFORE_END: Range<u32> = 1 << 31..(1 << 31) + (1 << 16);
+
 impl RevisionKey {
+    /// The key of the only change of a revision, whose transaction takes `remaining` more.
+    pub fn before_end(revision: Revision, remaining: u16) -> Self {
+        let sub = if remaining == 0 { 0 } else { BEFORE_END.start + u32::from(remaining) };
+        Self { revision, sub }
+    }
+
+    /// The last revision of the transaction that has made this change.
+    pub fn transaction_end(self) -> Revision {
+        if BEFORE_END.contains(&self.sub) && !planted!(TransactionEndsEarly) {
+            self.revision + Revision::from(self.sub - BEFORE_END.start)
+        } else {
+            self.revision
+        }
+    }
+
+    /// Whether no later revision belongs to the same transaction.
+    pub fn ends_transaction(self) -> bool {
+        self.transaction_end() == self.revision
+    }
+
     /// The lowest key above all changes of a revision.
     pub fn after(revision: Revision) -> Self {
         Self { revision: revision + 1, sub: 0 }

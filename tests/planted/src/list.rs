@@ -118,6 +118,9 @@ bugs! {
     RequestIdForgotten, JEPSEN, "a write that a client retries with its request id is applied again";
     SecondAttemptHasNewId, JEPSEN, "the Rust library asks a second master with a new request id";
     FenceIgnored, JEPSEN, "a transaction whose comparison fails is done now and then";
+    TransactionEndsEarly, CRATE_TEST, "a watch reports progress within a transaction";
+    TransactionAppliedTwice, CRATE_TEST, "a transaction over objects and keys is committed without its request id";
+    TransactionGuardIgnored, CRATE_TEST, "a transaction over objects and keys is done although its lock is lost";
     MarkedObjectsPanic, JEPSEN, "a handler, a controller, a scheduler plugin, a view and a pod's worker panic on marked objects";
     LeaseEndedByNewLeader, REAL, "a new leader takes the time of leases that it did not count for over";
     UncommittedChangeAcknowledged, MEMBER_CHANGES, "a repeated change of a member is acknowledged by the uncommitted entry of its first attempt";

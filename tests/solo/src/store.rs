@@ -76,7 +76,9 @@ impl History for Versions {
             let previous = record.previous.and_then(|previous| versions.get(&previous).cloned());
             changes.push(StoredChange { at: *at, record: record.clone(), previous });
         }
-        let rest = stored.peek().map(|(at, _)| **at).filter(|at| at.sub > 0);
+        let rest = stored.peek().map(|(at, _)| **at);
+        let rest =
+            rest.filter(|at| changes.last().is_some_and(|last| last.at.revision == at.revision));
         Box::pin(std::future::ready(Ok(ChangePage { changes, rest })))
     }
 }

@@ -141,8 +141,13 @@ fn split_off_rest(version: &CustomVersion, batch: &mut EventBatch) -> Option<Eve
         bytes += entries.map(|entry| served_len(version, entry)).sum::<usize>();
         bytes >= BATCH_BYTES && event.revision < pair[1].revision
     })?;
-    let rest = EventBatch { events: batch.events.split_off(last + 1), progress: batch.progress };
-    batch.progress = batch.events[last].revision;
+    let rest = EventBatch { events: batch.events.split_off(last + 1), ..*batch };
+    batch.is_within_transaction = batch.events[last].transaction_end() >= rest.events[0].revision;
+    batch.progress = if batch.is_within_transaction {
+        batch.events[last].revision
+    } else {
+        batch.events[last].transaction_end()
+    };
     Some(rest)
 }
 

@@ -229,7 +229,7 @@ impl IndexedCursor {
 
             self.cursor.skip_to(progress);
             if progress > self.position {
-                return Ok(EventBatch { events: Vec::new(), progress });
+                return Ok(EventBatch::empty(progress));
             }
             self.changed.notified().await;
         }

@@ -105,6 +105,10 @@ fn frees_space(command: &Command) -> bool {
     match command.unattributed() {
         Command::Object(object) => object.action == Action::Delete,
         Command::EtcdTxn(txn) => has_no_put(txn),
+        Command::Transaction(transaction) => {
+            let mut objects = transaction.objects.iter();
+            has_no_put(&transaction.keys) && objects.all(|object| object.action == Action::Delete)
+        }
         Command::Compact { .. }
         | Command::History(_)
         | Command::LeaseRevoke { .. }

@@ -2,6 +2,7 @@
 //! quota, which is written at the end of the log entry at the latest.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry::{Occupied, Vacant};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -33,9 +34,14 @@ impl UnwrittenCharges {
         }
     }
 
+    /// Keeps the result of [`State::usages_after`].
+    pub(super) fn add(&mut self, usages: BTreeMap<Bytes, Usage>) {
+        self.usages.extend(usages);
+    }
+
     /// Keeps the attribution of an applied command if that is the first charged one to have any.
     pub(super) fn attribute(&mut self, by: Option<&Attribution>, command: &Command) {
-        if self.attribution.is_none() && matches!(command.unattributed(), Command::Charged(..)) {
+        if self.attribution.is_none() && !command.charges().is_empty() {
             let of_quotas = |by: &Attribution| Attribution {
                 authors: by.authors.last().cloned().into_iter().collect(),
                 ..*by
@@ -83,6 +89,20 @@ impl State {
             }
         }
         Ok(outcome)
+    }
+
+    /// The usages of quotas after the sum of these charges; `None` unless all have room. No quota
+    /// may have unwritten charges.
+    pub(super) fn usages_after(&self, charges: &[Charge]) -> Option<BTreeMap<Bytes, Usage>> {
+        let mut usages = BTreeMap::new();
+        for charge in charges {
+            let usage = match usages.entry(charge.key.clone()) {
+                Occupied(known) => known.into_mut(),
+                Vacant(place) => place.insert(Usage::of(self.live.get(&charge.key)?)?),
+            };
+            usage.set(usage.sums(charge)?);
+        }
+        Some(usages)
     }
 
     /// Gives each quota with unwritten charges a new version.

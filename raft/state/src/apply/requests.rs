@@ -25,10 +25,11 @@ impl State {
         let revision_before = self.live.scalars.revision;
         let outcome = self.apply_one(command, applied);
 
-        // The master builds a refused write of an object again, so that is not yet the outcome of
-        // the request.
-        let is_final =
-            !matches!(outcome, Outcome::Refused(_)) || command.object_writes().is_empty();
+        // The master builds a refused transaction or write of an object again, so that is not yet
+        // the outcome of the request.
+        let is_built_again =
+            matches!(command, Command::Transaction(_)) || !command.object_writes().is_empty();
+        let is_final = !matches!(outcome, Outcome::Refused(_)) || !is_built_again;
         if is_final && !planted!(RequestIdForgotten) {
             let record = RequestRecord {
                 id,

@@ -23,4 +23,6 @@ impl Feature {
     pub const ENCRYPTED_ETCD_SNAPSHOTS: Self = Self::KubernetesKeyIds;
     /// The command `IdentifiedSince`.
     pub const REQUEST_POSITIONS: Self = Self::KubernetesKeyIds;
+    /// The command `Transaction`.
+    pub const TRANSACTIONS: Self = Self::KubernetesKeyIds;
 }

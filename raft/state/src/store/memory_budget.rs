@@ -119,14 +119,14 @@ impl MemoryUsage {
     }
 
     fn accepts(self, command: &Command, exemption: Option<Exemption>, state: &Snapshot) -> bool {
-        match command.unattributed() {
-            Command::EtcdTxn(txn) => self.accepts_txn(txn, state),
-            Command::LeaseGrant { .. } | Command::LeaseGrantSigned { .. } => false,
-            other => other
-                .object_writes()
-                .iter()
-                .all(|write| self.accepts_object(write, exemption, state)),
-        }
+        let is_grant = matches!(
+            command.unattributed(),
+            Command::LeaseGrant { .. } | Command::LeaseGrantSigned { .. }
+        );
+        let accepts_object = |write| self.accepts_object(write, exemption, state);
+        !is_grant
+            && command.key_operations().is_none_or(|txn| self.accepts_txn(txn, state))
+            && command.object_writes().iter().all(accepts_object)
     }
 
     fn accepts_txn(self, txn: &Txn, state: &Snapshot) -> bool {

@@ -33,6 +33,8 @@ pub(super) struct WatchCacheCursor {
     position: Revision,
     /// The next change, when a part of the revision after `position` was taken.
     rest: Option<RevisionKey>,
+    /// Whether the last batch has ended within a transaction.
+    is_within_transaction: bool,
     oldest: OldestEvent,
     /// `None` while it has events to read.
     subscription: Option<Arc<Subscription>>,
@@ -64,6 +66,7 @@ impl WatchCacheCursor {
             prefix,
             position: after,
             rest: None,
+            is_within_transaction: false,
             oldest,
             subscription: None,
             wants_progress: false,
@@ -84,7 +87,7 @@ impl WatchCacheCursor {
     /// Takes the events that are there, without waiting for more: from the ring, or page by page
     /// from disk while the position is behind it.
     async fn take(&mut self, max: usize, stop_at: Revision) -> Result<EventBatch, WatchError> {
-        let mut batch = EventBatch { events: Vec::new(), progress: self.position };
+        let mut batch = EventBatch::empty(self.position);
         let mut bytes = DiskBytes::default();
         let mut permit = None;
         loop {
@@ -103,13 +106,15 @@ impl WatchCacheCursor {
                     self.permit = permit;
                     self.rest = Some(RevisionKey { sub: 0, ..rest });
                     self.position = batch.progress;
-                    return Ok(batch);
+                    return Ok(EventBatch { is_within_transaction: true, ..batch });
                 }
                 self.take_from_page(page, max, &mut batch, &mut bytes);
             }
 
             let is_full = batch.events.len() >= max || bytes.read >= HISTORY_BYTES_MAX;
-            if is_full || batch.progress >= stop_at {
+            // The caller may hold events back until their transaction ends.
+            let completes = self.is_within_transaction && !batch.is_within_transaction;
+            if is_full || completes || batch.progress >= stop_at {
                 break;
             }
         }
@@ -140,10 +145,12 @@ impl WatchCacheCursor {
         }
 
         for event in page {
-            if batch.events.len() >= max && event.revision > batch.progress {
+            let is_full = batch.events.len() >= max && !batch.is_within_transaction;
+            if is_full && event.revision > batch.progress {
                 return;
             }
             batch.progress = event.revision;
+            batch.is_within_transaction = event.transaction_end() > event.revision;
             bytes.read += event.size_bytes();
             if event.entry.key.starts_with(&self.prefix) {
                 bytes.copied += event.size_bytes();
@@ -166,19 +173,20 @@ impl WatchCacheCursor {
         if rest.is_none() {
             self.position = first.revision;
         }
-        Ok(EventBatch { events, progress: self.position })
+        Ok(EventBatch { events, progress: self.position, is_within_transaction: rest.is_some() })
     }
 
     /// Takes events from the ring; false when the position is behind it.
     fn take_from_ring(&self, max: usize, batch: &mut EventBatch) -> bool {
         let ring = self.cache.ring.read().unwrap_or_else(PoisonError::into_inner);
         let Some(events) = ring.after(&self.prefix, batch.progress) else { return false };
+        // The ring has whole transactions, and they are not split.
+        batch.is_within_transaction = false;
         for event in events {
-            // The ring has whole revisions, and they are not split.
             if batch.events.len() >= max && event.revision > batch.progress {
                 return true;
             }
-            batch.progress = event.revision;
+            batch.progress = event.transaction_end();
             if event.entry.key.starts_with(&self.prefix) {
                 batch.events.push(event.clone());
             }
@@ -224,7 +232,7 @@ impl Cursor for WatchCacheCursor {
 
                 if let Some(subscription) = &self.subscription {
                     if self.position > before {
-                        return Ok(EventBatch { events: Vec::new(), progress: self.position });
+                        return Ok(EventBatch::empty(self.position));
                     }
                     let mut ended = pin!(subscription.wait());
                     poll_fn(|context| match ended.as_mut().poll(context) {
@@ -235,10 +243,12 @@ impl Cursor for WatchCacheCursor {
                     continue;
                 }
 
+                let max = if planted!(TransactionEndsEarly) { 1 } else { max };
                 let batch = match self.rest {
                     Some(first) => self.take_part(first).await?,
                     None => self.take(max.max(1), latest).await?,
                 };
+                self.is_within_transaction = batch.is_within_transaction;
                 if !batch.events.is_empty() || batch.progress > before {
                     // The caller may take long to come back.
                     self.renew_subscription();

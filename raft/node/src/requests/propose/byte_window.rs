@@ -68,10 +68,8 @@ pub(crate) fn window_bytes(memory_bytes: usize, usage: Option<MemoryUsage>) -> u
 
 /// About the bytes that applying a command copies. Range deletions copy one key at a time.
 pub(crate) fn copied_bytes(command: &Command, state: &Snapshot) -> usize {
-    match command.unattributed() {
-        Command::EtcdTxn(txn) => txn_bytes(txn, state),
-        other => other.object_writes().iter().map(|write| object_bytes(write, state)).sum(),
-    }
+    let objects = command.object_writes().iter().map(|write| object_bytes(write, state));
+    objects.sum::<usize>() + command.key_operations().map_or(0, |txn| txn_bytes(txn, state))
 }
 
 /// What the large objects of a command add to the store beside their JSON, which can be many times

@@ -11,7 +11,8 @@ use raft_state::{Command, SequencedCommand};
 pub(super) fn is_new(command: &Command) -> bool {
     match command {
         Command::Attributed(_, inner) | Command::Conditional(_, inner) => is_new(inner),
-        _ => matches!(command, Command::IdentifiedSince(..)),
+        Command::Identified(_, _, inner) => is_new(inner),
+        _ => matches!(command, Command::IdentifiedSince(..) | Command::Transaction(_)),
     }
 }
 
@@ -29,6 +30,11 @@ pub(crate) fn lower(encoded: &Bytes) -> Bytes {
 
 /// Returns whether it has changed the command.
 fn lower_command(command: &mut Command) -> bool {
+    if matches!(command.unattributed(), Command::Transaction(_)) {
+        // This is refused as not found, and leaves the request id free.
+        *command = Command::Objects(Vec::new());
+        return true;
+    }
     match command {
         Command::Attributed(_, inner) | Command::Conditional(_, inner) => lower_command(inner),
         Command::IdentifiedSince(id, _, note, inner) => {
@@ -63,5 +69,17 @@ mod tests {
         ));
         let old = proposal(Command::Identified(id, "n".to_owned(), write()));
         assert_eq!([lower(&new), lower(&old)], [old.clone(), old]);
+    }
+
+    #[test]
+    fn a_transaction_is_lowered_to_no_write_and_no_id() {
+        let id = RequestId { user: 1, key: [2; 16], content: Default::default() };
+        let bare = Command::Transaction(Box::default());
+        let identified = Command::Identified(id, String::new(), Box::new(bare.clone()));
+        let attributed = Command::Attributed(Attribution::default(), Box::new(identified.clone()));
+        for mut command in [bare, identified, attributed] {
+            assert!(is_new(&command) && lower_command(&mut command));
+            assert_eq!(command, Command::Objects(Vec::new()));
+        }
     }
 }
