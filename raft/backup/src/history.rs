@@ -149,7 +149,7 @@ fn change(at: u64, newest: Revision, message: pb::Change) -> Result<(Change, Rep
     let (previous, replaced) = match whole {
         Some((previous, record)) => (Some(previous), Replaced::Whole(record)),
         None if delta.is_empty() => (None, Replaced::Nothing),
-        // Each write of an object has a revision of its own, so `sub` is 0.
+        // Each write of an object has a revision of its own, so the history needs no `sub`.
         None if previous_revision < revision => {
             (Some(RevisionKey { revision: previous_revision, sub: 0 }), Replaced::Delta(delta))
         }

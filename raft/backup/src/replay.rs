@@ -1,12 +1,12 @@
 //! Point-in-time recovery: replays segments on the contents of a full backup.
 //!
-//! Segments may overlap each other and the backup, as they do after a failover. Each revision is
+//! Segments may overlap each other and the backup, as they do after a failover. Each transaction is
 //! applied once, and whole.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use raft_state::{Lease, Lineage, Revision};
+use raft_state::{Lease, Lineage, Revision, RevisionKey};
 
 use crate::contents::push_version;
 use crate::messages::{lease, version};
@@ -26,7 +26,7 @@ pub struct Replay {
     positions: BTreeMap<Bytes, usize>,
     /// The leases of a segment that ends after the restore point.
     later_leases: BTreeMap<i64, Lease>,
-    /// The restore point: the last revision to apply.
+    /// The restore point: the last revision to apply. One within a transaction moves to before it.
     last: Revision,
     time_us: i64,
 }
@@ -45,6 +45,11 @@ impl Replay {
     /// The revision that it has reached.
     pub fn revision(&self) -> Revision {
         self.contents.scalars.revision
+    }
+
+    /// The revision at which it ends, as far as the segments so far tell.
+    pub fn restore_point(&self) -> Revision {
+        self.last
     }
 
     /// The time that it has reached, in microseconds since 1970.
@@ -74,7 +79,9 @@ impl Replay {
         let revocations = revocations(header)?;
         let new_records = segment.records().filter(|record| record.entry.mod_revision > start);
         for Record { entry, time_us } in new_records {
-            if entry.mod_revision > self.last {
+            let at = RevisionKey { revision: entry.mod_revision, sub: entry.sub };
+            if at.transaction_end() > self.last {
+                self.last = self.last.min(at.revision - 1);
                 break;
             }
             if entry.payload.is_some() {

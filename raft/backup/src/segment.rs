@@ -102,6 +102,7 @@ impl SegmentWriter {
             pb::Entry {
                 key: event.entry.key_bytes(),
                 mod_revision: event.revision,
+                sub: event.entry.sub,
                 ..pb::Entry::default()
             }
         } else {

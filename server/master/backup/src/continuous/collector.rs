@@ -161,7 +161,7 @@ impl Collector<'_> {
     }
 
     /// Adds changes until the deadline, until the segment is full, or until it has those from
-    /// before a stop. A segment ends with a whole revision.
+    /// before a stop. A segment ends with a whole transaction.
     async fn read(
         &mut self,
         mut writer: SegmentWriter,
@@ -171,7 +171,8 @@ impl Collector<'_> {
         // While only a part of a revision is read: its time, and the revision. All parts get the
         // same time.
         let mut partial: Option<(i64, Revision)> = None;
-        while partial.is_some() || writer.record_bytes() < SEGMENT_BYTES {
+        let mut is_within_transaction = false;
+        while is_within_transaction || writer.record_bytes() < SEGMENT_BYTES {
             let is_stopping = *self.stopping.borrow();
             let latest = self.store.snapshot().revision();
             let is_done = if is_stopping {
@@ -179,7 +180,7 @@ impl Collector<'_> {
             } else {
                 Instant::now() >= deadline
             };
-            if is_done && partial.is_none() {
+            if is_done && !is_within_transaction {
                 break;
             }
 
@@ -196,6 +197,7 @@ impl Collector<'_> {
             };
 
             self.revision = batch.progress;
+            is_within_transaction = batch.is_within_transaction;
             let timed = partial.or_else(|| {
                 let revision = batch.partial_revision()?;
                 let (time_us, _) = self.clock.time_of(revision);

@@ -198,6 +198,7 @@ async fn replay(
     state.cluster.clone_from(&timeline.cluster);
     state.time_us = backup.file.taken_us();
 
+    let mut restore_point = revision;
     if !segments.is_empty() {
         let mut replay = Replay::new(state.contents, state.time_us, revision);
         let target = downloader.target;
@@ -215,11 +216,12 @@ async fn replay(
             return_free_pages();
         }
         state.time_us = replay.time_us();
+        restore_point = replay.restore_point();
         state.contents = replay.finish();
         return_free_pages();
     }
 
-    if state.contents.scalars.revision == revision { Ok(Some(state)) } else { Err(mismatch()) }
+    if state.contents.scalars.revision == restore_point { Ok(Some(state)) } else { Err(mismatch()) }
 }
 
 /// Returns free memory to the system. The allocator would keep free pages for seconds, for each
