@@ -27,6 +27,6 @@ pub use body::BodyError;
 pub use delivery::{Delivery, UNCOUNTED_BYTES_MAX};
 pub use eviction::HeapLevel;
 pub use old_versions::PastError;
-pub use operations::count_operations;
+pub use operations::{count_fields, count_operations};
 pub use pool::{Pool, PoolSize, Shortage, Tenant};
 pub use usage::MemoryStage;

@@ -16,6 +16,11 @@ pub fn count_operations(txn: &[u8]) -> usize {
     count(txn, DEPTH_MAX)
 }
 
+/// The number of fields of any encoded message, without those within them.
+pub fn count_fields(message: &[u8]) -> usize {
+    fields(message).count()
+}
+
 fn count(txn: &[u8], depth: usize) -> usize {
     let mut total = 0;
     for (tag, operation) in fields(txn) {

@@ -7,6 +7,7 @@
 //! version.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use api_json::{Value, json};
 use api_kinds::Kind;
@@ -105,10 +106,13 @@ impl Write<'_> {
                 _ if request_id::find(store, &self.id)?.is_some() => None,
                 Ok(_) => Some(format!("{UPDATED}{}", self.context.key(self.route.name))),
                 Err(status) if status.code >= 500 || status.code == 429 => return answer,
-                Err(status) => Some(self.note_of_refusal(status)),
+                Err(status) => Some(format!(
+                    "{FAILED}{}",
+                    recorded_refusal(self.api, self.context.kind, status)
+                )),
             };
             if let Some(note) = note
-                && self.record(note).await?
+                && record(self.api, &self.id, note, self.context.deadline).await?
             {
                 return answer;
             }
@@ -119,23 +123,13 @@ impl Write<'_> {
     }
 
     async fn run(&self) -> Result<Response, Status> {
-        let Self { api, context, method, query, body, .. } = self;
-        let Route { verb, name, subresource, form } = self.route;
-        if subresource.is_empty() {
-            handlers::write(api, context, verb, name, query, body, form).await
-        } else if subresource == "binding" && name.is_empty() {
-            Box::pin(subresources::serve_binding(api, context, method, None, body)).await
-        } else {
-            let names = (name, subresource);
-            let context = context.clone();
-            Box::pin(subresources::serve(api, context, method, names, query, body, form)).await
-        }
+        self.route.run(self.api, &self.context, &self.method, &self.query, &self.body).await
     }
 
     /// Deletes a collection, in which each object has a command of its own. The id fixes the
     /// revision of the list, so that a retry goes on with the same objects.
     async fn delete_collection(&mut self) -> Result<Response, Status> {
-        let is_first = self.record(String::new()).await?;
+        let is_first = record(self.api, &self.id, String::new(), self.context.deadline).await?;
         let revision = request_id::recorded(&*self.api.store, &self.id)?.revision_before;
         self.query.spares_successors = true;
         if self.query.continue_token.is_none()
@@ -148,31 +142,8 @@ impl Write<'_> {
         Ok(if is_first { response } else { mark_replayed(response) })
     }
 
-    fn note_of_refusal(&self, status: &Status) -> String {
-        let whole = status.to_json().to_string();
-        // Notes are not encrypted, and a webhook's message may quote a Secret.
-        let kind = self.context.kind;
-        let is_encrypted =
-            kind.sealed || self.api.config.keyring.encrypts(kind.key_prefix().as_bytes());
-        if whole.len() <= REFUSAL_BYTES_MAX && !is_encrypted {
-            return format!("{FAILED}{whole}");
-        }
-        let message =
-            "an earlier attempt with this Idempotency-Key was refused; use a new one to see why";
-        format!("{FAILED}{}", Status::new(status.code, status.reason, message).to_json())
-    }
-
-    /// Records the id without a write. Returns false if another attempt was first.
-    async fn record(&self, note: String) -> Result<bool, Status> {
-        let command = self.id.wrap(note, Command::EtcdTxn(Txn::default()));
-        let outcomes = self.api.store.propose(vec![command], self.context.deadline).await;
-        let outcomes = outcomes.map_err(|error| Status::from_propose_error(&error))?;
-        Ok(matches!(outcomes[..], [Outcome::Txn { .. }]))
-    }
-
     /// Builds the response of an earlier attempt again, from its record.
     async fn replay(&self, record: &RequestRecord) -> Result<Response, Status> {
-        let Self { api, context, route, .. } = self;
         let (effect, subject) = record.note.split_at_checked(1).unwrap_or_default();
         if effect == FAILED {
             let status: Value =
@@ -187,17 +158,63 @@ impl Write<'_> {
         } else {
             record.revision_before
         };
-        if matches!(route.subresource, "binding" | "eviction") {
+        let change =
+            Change { effect, key: subject, revision_before: record.revision_before, revision };
+        self.route.respond(self.api, &self.context, change).await
+    }
+}
+
+/// What a write has done to an object.
+pub(crate) struct Change<'a> {
+    /// [`CREATED`], [`UPDATED`] or [`DELETED`].
+    pub(crate) effect: &'a str,
+    pub(crate) key: &'a str,
+    pub(crate) revision_before: Revision,
+    /// Equal to `revision_before` if nothing was written.
+    pub(crate) revision: Revision,
+}
+
+impl Route<'_> {
+    /// Runs the handler.
+    pub(crate) async fn run(
+        &self,
+        api: &Arc<Api>,
+        context: &Context,
+        method: &Method,
+        query: &Query,
+        body: &RequestBody,
+    ) -> Result<Response, Status> {
+        let Self { verb, name, subresource, form } = *self;
+        if subresource.is_empty() {
+            handlers::write(api, context, verb, name, query, body, form).await
+        } else if subresource == "binding" && name.is_empty() {
+            Box::pin(subresources::serve_binding(api, context, method, None, body)).await
+        } else {
+            let names = (name, subresource);
+            let context = context.clone();
+            Box::pin(subresources::serve(api, context, method, names, query, body, form)).await
+        }
+    }
+
+    /// Builds the response to a committed write from the object's version.
+    pub(crate) async fn respond(
+        &self,
+        api: &Api,
+        context: &Context,
+        change: Change<'_>,
+    ) -> Result<Response, Status> {
+        let Change { effect, key, revision_before, revision } = change;
+        if matches!(self.subresource, "binding" | "eviction") {
             return Ok(subresources::created(&revision.to_string(), &[]));
         }
 
         // Find the version of the object that the attempt has left.
         let code = if effect == CREATED { StatusCode::CREATED } else { StatusCode::OK };
         let entry = if effect == DELETED {
-            let last = self.version_at(subject, record.revision_before).await?;
+            let last = version_at(api, context, key, revision_before).await?;
             last.map(|last| Arc::new(last.deleted_at(RevisionKey { revision, sub: 0 })))
         } else {
-            self.version_at(subject, revision).await?
+            version_at(api, context, key, revision).await?
         };
         let Some(entry) = entry else {
             let status = json!({
@@ -206,7 +223,7 @@ impl Write<'_> {
                 "metadata": {"resourceVersion": revision.to_string()},
                 "status": "Success",
                 "message": "the request was applied; that version of the object is compacted",
-                "details": {"name": subject.rsplit('/').next()},
+                "details": {"name": key.rsplit('/').next()},
                 "code": code.as_u16(),
             });
             return Ok(respond(code, status.to_string(), &[]));
@@ -214,11 +231,11 @@ impl Write<'_> {
 
         let entry = custom::served(api, context, &entry).await?;
         let object = || codec::decode(context.kind, &entry);
-        if route.subresource == "scale" {
+        if self.subresource == "scale" {
             return Ok(respond(code, subresources::shown_scale(context, &object()?), &[]));
         }
-        if route.verb == WriteVerb::Delete && effect == DELETED {
-            return Ok(delete::response(context, route.name, Deleted::Gone(object()?), &[]));
+        if self.verb == WriteVerb::Delete && effect == DELETED {
+            return Ok(delete::response(context, self.name, Deleted::Gone(object()?), &[]));
         }
         let bytes = if effect == DELETED {
             // The update removed the last finalizer, so its own version was never stored.
@@ -228,26 +245,53 @@ impl Write<'_> {
         } else {
             cached_forms::json(context.kind, &entry)
         };
-        Ok(respond(code, route.form.one(context, bytes, api.now_us())?, &[]))
+        Ok(respond(code, self.form.one(context, bytes, api.now_us())?, &[]))
     }
+}
 
-    /// The version that a key had at a revision, unless that is compacted.
-    async fn version_at(
-        &self,
-        key: &str,
-        revision: Revision,
-    ) -> Result<Option<Arc<Entry>>, Status> {
-        let live = self.api.store.snapshot().get(key.as_bytes()).cloned();
-        if live.as_ref().is_some_and(|entry| entry.mod_revision <= revision) {
-            return Ok(live);
-        }
-        let read = PastRead::of(KeyRange::one(key.to_owned().into()), revision);
-        match self.api.store.read_past(read, self.context.deadline).await {
-            Ok(past) => Ok(past.snapshot.get(key.as_bytes()).cloned()),
-            Err(ReadError::Compacted { .. }) => Ok(None),
-            Err(error) => Err(Status::from_read_error(&error, None)),
-        }
+/// The version that a key had at a revision, unless that is compacted.
+async fn version_at(
+    api: &Api,
+    context: &Context,
+    key: &str,
+    revision: Revision,
+) -> Result<Option<Arc<Entry>>, Status> {
+    let live = api.store.snapshot().get(key.as_bytes()).cloned();
+    if live.as_ref().is_some_and(|entry| entry.mod_revision <= revision) {
+        return Ok(live);
     }
+    let read = PastRead::of(KeyRange::one(key.to_owned().into()), revision);
+    match api.store.read_past(read, context.deadline).await {
+        Ok(past) => Ok(past.snapshot.get(key.as_bytes()).cloned()),
+        Err(ReadError::Compacted { .. }) => Ok(None),
+        Err(error) => Err(Status::from_read_error(&error, None)),
+    }
+}
+
+/// The JSON of a refusal of a write of this kind, for the note of a record.
+pub(crate) fn recorded_refusal(api: &Api, kind: &Kind, status: &Status) -> String {
+    let whole = status.to_json().to_string();
+    // Notes are not encrypted, and a webhook's message may quote a Secret.
+    let is_encrypted = kind.sealed || api.config.keyring.encrypts(kind.key_prefix().as_bytes());
+    if whole.len() <= REFUSAL_BYTES_MAX && !is_encrypted {
+        return whole;
+    }
+    let message =
+        "an earlier attempt with this Idempotency-Key was refused; use a new one to see why";
+    Status::new(status.code, status.reason, message).to_json().to_string()
+}
+
+/// Records an id without a write. Returns false if another attempt was first.
+pub(crate) async fn record(
+    api: &Api,
+    id: &IdForms,
+    note: String,
+    deadline: Instant,
+) -> Result<bool, Status> {
+    let command = id.wrap(note, Command::EtcdTxn(Txn::default()));
+    let outcomes = api.store.propose(vec![command], deadline).await;
+    let outcomes = outcomes.map_err(|error| Status::from_propose_error(&error))?;
+    Ok(matches!(outcomes[..], [Outcome::Txn { .. }]))
 }
 
 fn clear_finalizers(kind: &Kind, object: &mut Value) {

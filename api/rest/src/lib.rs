@@ -5,8 +5,8 @@
 //! (one command). Objects are serialized once, when they are written; reads, lists and watches pass
 //! those bytes on. Controllers use the same handlers in process ([`loopback`]).
 //!
-//! Modules use only those below them: [`router`] and [`bootstrap`] are at the top, [`Api`],
-//! [`request`] and [`Status`] at the bottom.
+//! Modules use only those below them: [`transaction`], [`router`] and [`bootstrap`] are at the
+//! top, [`Api`], [`request`] and [`Status`] at the bottom.
 
 pub mod access;
 mod admission;
@@ -44,6 +44,7 @@ mod storage;
 pub mod stored;
 mod subresources;
 pub mod token;
+pub mod transaction;
 
 pub use admission::settings::AdmissionSettings;
 pub use api::Api;
@@ -53,7 +54,7 @@ pub use config::{Config, HistoryOptions, git_version};
 pub use identity::Identity;
 pub use metrics::Metrics;
 pub use request::info::plain_path;
-pub use request::query::{LongQuery, PageBytes, ResumableWatch};
+pub use request::query::{BatchedWatch, LongQuery, PageBytes, ResumableWatch};
 pub use request::request_id;
 pub use response::list::ItemCount;
 pub use status::{Status, StatusReason, WriteFailure};

@@ -529,12 +529,14 @@ impl Status {
                 Self::conflict(kind, name, "the request is from the controllers of a former leader")
                     .of_write(WriteFailure::StaleEpoch)
             }
-            Refusal::OutcomeUnknown => {
-                Self::timeout("the outcome of the request is unknown: it may have been applied")
-                    .of_write(WriteFailure::OutcomeUnknown)
-            }
+            Refusal::OutcomeUnknown => Self::outcome_unknown(),
             other => Self::internal(other),
         }
+    }
+
+    pub(crate) fn outcome_unknown() -> Self {
+        Self::timeout("the outcome of the request is unknown: it may have been applied")
+            .of_write(WriteFailure::OutcomeUnknown)
     }
 
     pub fn to_json(&self) -> Value {

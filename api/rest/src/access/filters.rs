@@ -81,6 +81,27 @@ pub(crate) async fn apply<F: Future<Output = Result<Response, Status>>>(
     response
 }
 
+/// As [`apply`], for a request within a transaction, whose call has been authenticated and has
+/// passed the read barrier. The caller ends the audit record, once the outcome is known.
+pub(crate) async fn apply_within<F: Future<Output = Result<Response, Status>>>(
+    api: &Arc<Api>,
+    (path, attributes): (&str, Attributes<'_>),
+    identity: Identity,
+    request: Request,
+    deadline: Instant,
+    record: &mut Option<Box<Record>>,
+    route: impl Fn(Identity, Request) -> F,
+) -> Result<Response, Status> {
+    let annotations = record.as_ref().map(|record| record.annotations.clone()).unwrap_or_default();
+    let barrier = ReadBarrier::passed(deadline);
+    let mut filters =
+        Filters { api, path, attributes, barrier, record: record.take(), classification: None };
+    let served = Box::pin(filters.limit(identity, request, route));
+    let answer = annotations::CURRENT.scope(annotations, served).await;
+    *record = filters.record;
+    answer
+}
+
 impl Filters<'_> {
     /// Applies impersonation, the tenant's allowance and flow control, then serves the request.
     async fn limit<F: Future<Output = Result<Response, Status>>>(

@@ -16,7 +16,7 @@ pub(crate) mod settings;
 
 pub(crate) use api_admission::Operation;
 pub(crate) use dynamic::{expression_warnings, may_mutate, validate_expressions};
-pub(crate) use quota::{charge_and_commit, demand};
+pub(crate) use quota::{QuotaSum, charge_and_commit, demand};
 pub(crate) use request::Request;
 pub(crate) use server_fields::date_taints;
 

@@ -15,8 +15,13 @@ tokio::task_local! {
 
 /// Annotates the current request, if it is audited. The first value for a key wins.
 pub fn annotate(key: &str, value: &str) {
+    annotate_with(key, || value.to_owned());
+}
+
+/// As [`annotate`], for a value that is costly to make.
+pub fn annotate_with(key: &str, value: impl FnOnce() -> String) {
     // An error means that the request is not audited.
     let _ = CURRENT.try_with(|annotations| {
-        annotations.lock().entry(key.to_owned()).or_insert_with(|| value.to_owned());
+        annotations.lock().entry(key.to_owned()).or_insert_with(value);
     });
 }

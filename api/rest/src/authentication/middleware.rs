@@ -17,6 +17,10 @@ use crate::authorization::with_policy;
 use crate::request::body;
 use crate::{Api, Identity, Status, StatusReason};
 
+/// A request extension: the sender, if the request's [`Identity`] is another user's.
+#[derive(Clone)]
+pub(crate) struct Impersonator(pub(crate) Identity);
+
 /// Gives a request its [`Identity`] and the [`Api`] as extensions; without valid credentials it has
 /// no identity. An [`AuditedCall`](crate::access::AuditedCall) is recorded.
 ///
@@ -60,6 +64,9 @@ async fn serve(
         let impersonated = impersonate(&api, &sender, request.headers_mut(), &mut barrier).await?;
         if let (Some(record), Some(identity)) = (record, &impersonated) {
             record.set_impersonated(identity);
+        }
+        if impersonated.is_some() {
+            request.extensions_mut().insert(Impersonator(sender.clone()));
         }
         request.extensions_mut().insert(impersonated.unwrap_or(sender));
     }

@@ -18,5 +18,6 @@ pub(crate) mod watch_token;
 mod webhook;
 
 pub(crate) use impersonation::impersonate;
+pub(crate) use middleware::Impersonator;
 pub use middleware::{identified, impersonated};
 pub(crate) use request_identity::{authenticate, authenticate_token};

@@ -36,8 +36,8 @@ impl KeyVerb {
     }
 }
 
-/// A user who is not an administrator, during one call of `Store`. The call counts among the user's
-/// open requests until this is dropped.
+/// A user during one call that needs its grants. The call counts among the user's open requests
+/// until this is dropped.
 pub struct Grantee {
     api: Arc<Api>,
     identity: Identity,

@@ -142,6 +142,7 @@ fn provision_namespace<'a>(
             namespace: String::new(),
             identity: Identity::api_server(),
             manager: "kube-apiserver".to_owned(),
+            staging: None,
             ..context.clone()
         };
         let namespace = api_json::json!({

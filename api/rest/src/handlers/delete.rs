@@ -232,6 +232,10 @@ async fn write_mark(
     marked: &Value,
     revision: Revision,
 ) -> Result<Option<Revision>, WriteError> {
+    // A transaction would be refused as a whole.
+    if context.staging.is_some() && api.store.status().borrow().refusal.is_some() {
+        return Ok(None);
+    }
     let Ok(encoded) = custom::encode(api, context, marked, None).await else { return Ok(None) };
     match put_terminating(api, context, name, Expect::At(revision), &encoded).await {
         Ok(revision) => Ok(Some(revision)),

@@ -16,6 +16,7 @@ pub(crate) mod review;
 mod selection;
 pub(crate) mod update;
 pub(crate) mod watch;
+mod watch_batches;
 pub(crate) mod watch_websocket;
 mod write_response;
 

@@ -310,7 +310,8 @@ impl Update<'_> {
 
         let outcome = if is_removed {
             propose(api, context, context.key(name), expect, Action::Delete).await
-        } else if is_heartbeat(context, change.subresource, &new, old) {
+        } else if context.staging.is_none() && is_heartbeat(context, change.subresource, &new, old)
+        {
             let key = context.key(name);
             let payload = encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring);
             let heartbeat = api.as_heartbeat(command(context, key, expect, Action::Put(payload)));

@@ -23,6 +23,7 @@ use raft_state::{Entry, Event};
 use tokio::time::Instant;
 
 use super::selection::select;
+use super::watch_batches::{Batches, PROGRESS_EVERY};
 use crate::metrics::watches::OpenWatch;
 use crate::request::{Context, Query, list_options};
 use crate::response::items::Items;
@@ -59,6 +60,8 @@ pub(super) struct Watcher {
     initial: Items,
     pending: VecDeque<Pending>,
     bookmarks: bool,
+    /// Set for a batched watch.
+    batches: Option<Box<Batches>>,
     next_bookmark: Instant,
     end: Instant,
     /// Every event up to this revision was queued.
@@ -97,6 +100,12 @@ enum Pending {
     Stored(EventType, Arc<Entry>),
     Bookmark { revision: u64, ends_initial_events: bool },
     Error(Box<Status>),
+}
+
+impl Pending {
+    fn bookmark(revision: u64) -> Self {
+        Self::Bookmark { revision, ends_initial_events: false }
+    }
 }
 
 /// A watch that has started, or its refusal.
@@ -147,7 +156,7 @@ pub(super) async fn begin(
     list_options::check(query, true)?;
 
     let (start, initial) = start_position(api, context, query, &filter).await?;
-    let cursor = match open_cursor(api, context, &filter, start) {
+    let cursor = match open_cursor(api, context, query, &filter, start) {
         Ok(cursor) => cursor,
         Err(error) => {
             let status = Status::from_watch_error(&error).to_json();
@@ -160,6 +169,10 @@ pub(super) async fn begin(
     cursor.limit_disk_reads(Arc::new(api.tenants.current()));
 
     let now = Instant::now();
+    let end = now + lifetime(query, (api.config.random)());
+    let batches = query
+        .batched
+        .map(|batched| Box::new(Batches::new(api.store.clone(), batched, start, end.into_std())));
     let mut watcher = Watcher {
         kind: context.kind,
         cursor,
@@ -168,8 +181,9 @@ pub(super) async fn begin(
         initial,
         pending: VecDeque::new(),
         bookmarks: query.allow_bookmarks,
-        next_bookmark: now + BOOKMARK_EVERY,
-        end: now + lifetime(query, (api.config.random)()),
+        next_bookmark: now + if batches.is_some() { PROGRESS_EVERY } else { BOOKMARK_EVERY },
+        batches,
+        end,
         progress: start,
         printer: TablePrinter::of(context),
         columns_sent: false,
@@ -177,7 +191,8 @@ pub(super) async fn begin(
         open_watch: api.metrics.watches.open(context.kind.group, context.kind.plural, start),
         done: false,
     };
-    if query.is_resumable || (query.send_initial_events == Some(true) && query.allow_bookmarks) {
+    let streams_list = query.send_initial_events == Some(true) && query.allow_bookmarks;
+    if streams_list || query.is_resumable || query.batched.is_some() {
         watcher.pending.push_back(Pending::Bookmark { revision: start, ends_initial_events: true });
     }
     Ok(WatchStart::Watcher(Box::new(watcher)))
@@ -198,6 +213,7 @@ fn lifetime(query: &Query, random: u128) -> Duration {
 fn open_cursor(
     api: &Arc<Api>,
     context: &Context,
+    query: &Query,
     filter: &SelectionPredicate,
     after: u64,
 ) -> Result<Box<dyn Cursor>, WatchError> {
@@ -215,6 +231,8 @@ fn open_cursor(
     };
 
     let cursor = api.store.watch(prefix.as_bytes(), after)?;
+    // The index does not know where transactions end.
+    let term = if query.batched.is_some() { None } else { term };
     match (context.custom(), term) {
         // A dispatcher can outlive a definition, so custom kinds have none.
         (Some(version), _) => custom::cursor(api, version.clone(), cursor, after),
@@ -318,6 +336,7 @@ impl Watcher {
                 biased;
                 batch = self.cursor.next(BATCH) => self.queue_batch(batch),
                 () = tokio::time::sleep_until(bookmark_at) => self.handle_timer(),
+                () = Batches::wake(&mut self.batches) => {}
             }
         }
     }
@@ -339,8 +358,13 @@ impl Watcher {
     fn queue_batch(&mut self, batch: Result<EventBatch, WatchError>) {
         match batch {
             Ok(batch) => {
+                let queued_before = self.pending.len();
                 for event in &batch.events {
                     self.pending.extend(self.selected(event));
+                }
+                if let Some(batches) = &mut self.batches {
+                    let revision = batches.after(&batch, self.pending.len() > queued_before);
+                    self.pending.extend(revision.map(Pending::bookmark));
                 }
                 self.progress = batch.progress;
                 self.open_watch.reached(batch.progress);
@@ -363,9 +387,11 @@ impl Watcher {
             self.queue_batch(batch);
         }
 
-        if self.bookmarks {
-            let revision = self.progress;
-            self.pending.push_back(Pending::Bookmark { revision, ends_initial_events: false });
+        if let Some(batches) = &mut self.batches {
+            self.pending.extend(batches.report().map(Pending::bookmark));
+            self.next_bookmark = now + PROGRESS_EVERY;
+        } else if self.bookmarks {
+            self.pending.push_back(Pending::bookmark(self.progress));
             self.next_bookmark = now + BOOKMARK_EVERY;
         }
         self.done |= now >= self.end;

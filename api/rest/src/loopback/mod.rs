@@ -229,6 +229,7 @@ impl Api {
             trusted: caller.trusted,
             first_attempt: None,
             identified: None,
+            staging: None,
         })
     }
 }

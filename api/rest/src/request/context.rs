@@ -11,6 +11,7 @@ use raft_state::Epoch;
 use super::object_type::ObjectType;
 use super::request_id::IdentifiedWrite;
 use crate::access::first_attempt::FirstAttempt;
+use crate::storage::staging::Staging;
 use crate::{Identity, Status};
 
 /// One request, whether it came over HTTP or from a controller.
@@ -38,6 +39,8 @@ pub(crate) struct Context {
     pub(crate) first_attempt: Option<Arc<FirstAttempt>>,
     /// Set for a write with a request id.
     pub(crate) identified: Option<Arc<IdentifiedWrite>>,
+    /// Set for a write within a transaction, which commits nothing itself.
+    pub(crate) staging: Option<Arc<Staging>>,
 }
 
 impl Context {

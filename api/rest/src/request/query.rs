@@ -42,6 +42,8 @@ pub(crate) struct Query {
     pub(crate) is_confirmed: bool,
     /// The request has the extension [`ResumableWatch`].
     pub(crate) is_resumable: bool,
+    /// The request's extension [`BatchedWatch`].
+    pub(crate) batched: Option<BatchedWatch>,
     /// A delete of a collection leaves alone an object that has taken the name of a listed one.
     pub(crate) spares_successors: bool,
     /// The request's extension [`PageBytes`].
@@ -79,6 +81,14 @@ impl PageBytes {
 /// a bookmark.
 #[derive(Clone, Copy, Debug)]
 pub struct ResumableWatch;
+
+/// A request extension: a bookmark follows the initial objects and each batch of events, and lies
+/// only where a transaction ends. Without events, bookmarks come every few seconds.
+#[derive(Clone, Copy, Debug)]
+pub struct BatchedWatch {
+    /// A bookmark is also sent as soon as this revision is reached.
+    pub report_at: u64,
+}
 
 impl Query {
     /// Reads a query string. Unknown parameters are ignored, as Kubernetes does.

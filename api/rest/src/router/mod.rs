@@ -1,7 +1,7 @@
 //! Routing: a request that passes the [`filters`] is dispatched to the handler of its path and
 //! verb.
 
-mod objects;
+pub(crate) mod objects;
 mod past;
 
 use std::pin::pin;
@@ -157,6 +157,7 @@ fn parse_query(request: &Request) -> Result<Query, Status> {
     query.is_confirmed = extensions.get::<Confirmed>().is_some();
     query.page_bytes = extensions.get().copied();
     query.is_resumable = query.watch && extensions.get::<ResumableWatch>().is_some();
+    query.batched = if query.watch { extensions.get().copied() } else { None };
     Ok(query)
 }
 
@@ -232,6 +233,7 @@ fn context(
         trusted: false,
         first_attempt: None,
         identified: None,
+        staging: None,
     }
 }
 

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use api_crd::CustomVersion;
 use api_kinds::Kind;
 use api_kinds::pod::POD;
 use axum::extract::Request;
@@ -25,21 +26,11 @@ pub(super) async fn serve(
     query: Query,
     request: Request,
 ) -> Result<Response, Status> {
-    let Some((kind, custom)) = custom::resolve(&api, &resource).await? else {
-        return unknown_resource(&api, resource.group);
-    };
-    let verb = allowed_verb(kind, &resource, &query, &request)?;
-    let format = check(kind, &resource, verb, accept, &query)?;
-    let Resource { namespace, name, subresource, .. } = resource;
+    let found = custom::resolve(&api, &resource).await?;
+    let (context, verb, format) = begin(&api, identity, found, resource, accept, &query, &request)?;
+    let Resource { name, subresource, .. } = resource;
+    let kind = context.kind;
     let form = format.form;
-
-    let mut context = context(&api, identity, kind, namespace, &query, user_agent(&request));
-    context.custom = custom;
-    context.first_attempt = request.extensions().get().cloned();
-    // A delete may bring `dryRun` in its body, and reads it itself.
-    if matches!(verb, Verb::Write(WriteVerb::Delete | WriteVerb::DeleteCollection)) {
-        context.dry_run = false;
-    }
 
     if let Verb::Write(verb) = verb
         && idempotency::is_requested(&request)
@@ -70,6 +61,31 @@ pub(super) async fn serve(
         }
     };
     warning::add_kind_warning(answer, &context)
+}
+
+/// Checks a request for the kind that its path names. Returns its context, its verb, and the format
+/// of its response.
+pub(crate) fn begin(
+    api: &Api,
+    identity: Identity,
+    found: Option<(&'static Kind, Option<CustomVersion>)>,
+    resource: Resource<'_>,
+    accept: Accept<'_>,
+    query: &Query,
+    request: &Request,
+) -> Result<(Context, Verb, ResponseFormat), Status> {
+    let (kind, custom) = found.ok_or_else(|| unknown_resource(api, resource.group))?;
+    let verb = allowed_verb(kind, &resource, query, request)?;
+    let format = check(kind, &resource, verb, accept, query)?;
+
+    let mut context = context(api, identity, kind, resource.namespace, query, user_agent(request));
+    context.custom = custom;
+    context.first_attempt = request.extensions().get().cloned();
+    // A delete may bring `dryRun` in its body, and reads it itself.
+    if matches!(verb, Verb::Write(WriteVerb::Delete | WriteVerb::DeleteCollection)) {
+        context.dry_run = false;
+    }
+    Ok((context, verb, format))
 }
 
 /// The resource `bindings`, which does what the subresource `binding` of a pod does.
@@ -110,11 +126,11 @@ async fn serve_subresource(
 }
 
 /// kube-apiserver answers with a Status within its own groups, and with plain text elsewhere.
-fn unknown_resource(api: &Api, group: &str) -> Result<Response, Status> {
+fn unknown_resource(api: &Api, group: &str) -> Status {
     if discovery::is_builtin_group(&api.config, group) {
-        Err(Status::no_such_path())
+        Status::no_such_path()
     } else {
-        Err(Status::no_such_page())
+        Status::no_such_page()
     }
 }
 

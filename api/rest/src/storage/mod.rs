@@ -13,6 +13,7 @@ pub(crate) mod quota_queue;
 pub(crate) mod read;
 pub(crate) mod retry;
 pub(crate) mod selection_predicate;
+pub(crate) mod staging;
 pub(crate) mod watch_index;
 pub(crate) mod write;
 mod write_error;

@@ -69,6 +69,10 @@ async fn commit_exempt(
     exemption: Option<Exemption>,
     authors: impl FnOnce() -> Vec<Author>,
 ) -> Result<Revision, WriteError> {
+    if let Some(staging) = &context.staging {
+        return staging.stage(&*api.store, command, exemption);
+    }
+
     let commit = |command| {
         let commands = vec![api.attributed(command, authors)];
         let proposed = match exemption {

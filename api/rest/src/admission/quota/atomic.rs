@@ -33,8 +33,9 @@ pub(super) async fn put(
                 continue;
             }
             None => {
-                let quotas =
-                    charges.iter().map(|charge| charge.command(api, request, &charge.quota()));
+                let quotas = charges
+                    .iter()
+                    .map(|charge| charge.command(api, context.epoch, &charge.quota()));
                 Command::Objects(
                     [Ok(write.clone())].into_iter().chain(quotas).collect::<Result<_, _>>()?,
                 )

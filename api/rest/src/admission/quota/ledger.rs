@@ -9,7 +9,7 @@ use api_kinds::quantity::{Format, Quantity};
 use api_types::View;
 use api_types::core::ResourceQuota;
 use raft_state::charge::{Amount, ChargeItem, Notation, Usage};
-use raft_state::{Action, Entry, Expect, ObjectCommand, Snapshot};
+use raft_state::{Action, Entry, Epoch, Expect, ObjectCommand, Snapshot};
 
 use crate::admission::chain::current_snapshot;
 use crate::admission::request::Request;
@@ -83,12 +83,12 @@ fn quota_of(entry: &Entry) -> ResourceQuota {
 }
 
 /// A version of a quota as admission reads it, and as the state machine does.
-struct Parsed {
-    account: Account,
+pub(super) struct Parsed {
+    pub(super) account: Account,
     usage: Option<Usage>,
 }
 
-fn parsed(entry: &Entry) -> Arc<Parsed> {
+pub(super) fn parsed(entry: &Entry) -> Arc<Parsed> {
     cached_forms::cached(entry, FormKey::Quota, || {
         let quota = quota_of(entry);
         let parsed = Parsed { account: Account::of(&quota), usage: Usage::of(entry) };
@@ -126,19 +126,14 @@ impl Charge {
     pub(super) fn command(
         &self,
         api: &Api,
-        request: &Request<'_>,
+        epoch: Option<Epoch>,
         quota: &ResourceQuota,
     ) -> Result<ObjectCommand, WriteError> {
         let key = self.over.key_bytes();
         let encoded =
             codec::encode(&RESOURCE_QUOTA, quota.json()).map_err(WriteError::OnSnapshot)?;
         let action = Action::Put(encoded.payload(&RESOURCE_QUOTA, &key, &*api.config.keyring));
-        Ok(ObjectCommand {
-            key,
-            epoch: request.context.epoch,
-            expect: Expect::At(self.over.mod_revision),
-            action,
-        })
+        Ok(ObjectCommand { key, epoch, expect: Expect::At(self.over.mod_revision), action })
     }
 }
 

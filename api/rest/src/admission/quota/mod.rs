@@ -4,6 +4,7 @@
 
 mod atomic;
 mod ledger;
+mod sum;
 
 use api_admission::Operation;
 use api_admission::quota::Demand;
@@ -11,6 +12,7 @@ use api_json::Value;
 use raft_state::{Action, Expect, ObjectCommand, Revision};
 
 pub(crate) use self::ledger::demand;
+pub(crate) use self::sum::QuotaSum;
 use super::request::Request;
 use crate::storage::codec::EncodedObject;
 use crate::storage::write::{self, WriteError};
@@ -28,6 +30,10 @@ pub(crate) async fn charge_and_commit(
     let Some(demand) = demand else {
         return write::put(api, context, request.name, expect, encoded).await;
     };
+    if let Some(staging) = &context.staging {
+        let staged = Box::pin(write::put(api, context, request.name, expect, encoded)).await;
+        return staged.inspect(|_| staging.set_demand(Some(demand)));
+    }
 
     let key = context.key(request.name);
     let action = Action::Put(encoded.payload(context.kind, key.as_bytes(), &*api.config.keyring));
@@ -35,13 +41,16 @@ pub(crate) async fn charge_and_commit(
     Box::pin(atomic::put(api, request, &demand, &command)).await
 }
 
-/// Refuses a dry run that would not fit.
+/// Refuses a dry run that would not fit. A transaction checks the sum of its writes.
 pub(super) fn check(api: &Api, request: &Request<'_>, object: &Value) -> Result<(), Status> {
     let is_charged = matches!(
         (request.operation, request.subresource),
         (Operation::Create, "") | (Operation::Update, _)
     );
-    if is_charged && let Some(demand) = demand(api, request, object) {
+    let demand = if is_charged { demand(api, request, object) } else { None };
+    if let Some(staging) = &request.context.staging {
+        staging.set_demand(demand);
+    } else if let Some(demand) = demand {
         ledger::at(request, &demand, &api.store.snapshot())?;
     }
     Ok(())

@@ -1,0 +1,69 @@
+//! The writes of keys in a transaction.
+
+use raft_state::txn::Op;
+use raft_state::{KeyRange, Snapshot};
+
+use super::Refused;
+use crate::{Status, StatusReason};
+
+/// The prefix of all objects.
+const REGISTRY: &[u8] = b"/registry/";
+
+/// Puts and deletions, each with its index among the transaction's writes.
+#[derive(Default)]
+pub(super) struct KeyWrites(Vec<(usize, Op)>);
+
+impl KeyWrites {
+    /// Refuses a write of an object's key, or of a key that an earlier write has.
+    pub(super) fn push(&mut self, index: usize, op: Op) -> Result<(), Status> {
+        let keys = keys_of(&op);
+        if keys.overlaps(&KeyRange::prefix(REGISTRY.into())) {
+            let message = "keys below /registry/ must be written as objects";
+            return Err(Status::not_authorized(message.to_owned()));
+        }
+        let is_deletion = |op: &Op| matches!(op, Op::Delete(_));
+        let clashes = |other: &Op| {
+            !(is_deletion(other) && is_deletion(&op)) && keys_of(other).overlaps(&keys)
+        };
+        if let Some((earlier, _)) = self.0.iter().find(|(_, other)| clashes(other)) {
+            return Err(Status::bad_request(format!("write {earlier} has the same key")));
+        }
+        self.0.push((index, op));
+        Ok(())
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The size of the keys and values of the puts.
+    pub(super) fn put_bytes(&self) -> usize {
+        let bytes = self.0.iter().map(|(_, op)| match op {
+            Op::Put(put) => put.key.len() + put.value.as_ref().map_or(0, |value| value.len()),
+            _ => 0,
+        });
+        bytes.sum()
+    }
+
+    /// The operations, unless one has a lease that has ended.
+    pub(super) fn operations(&self, snapshot: &Snapshot) -> Result<Vec<Op>, Refused> {
+        for (index, op) in &self.0 {
+            if let Op::Put(put) = op
+                && let Some(lease) = put.lease.filter(|lease| *lease != 0)
+                && snapshot.lease(lease).is_none()
+            {
+                let status = Status::new(404, StatusReason::NotFound, "the lease does not exist");
+                return Err(Refused::of_write(*index, status));
+            }
+        }
+        Ok(self.0.iter().map(|(_, op)| op.clone()).collect())
+    }
+}
+
+fn keys_of(op: &Op) -> KeyRange {
+    match op {
+        Op::Put(put) => KeyRange::one(put.key.clone()),
+        Op::Delete(delete) => delete.keys.clone(),
+        Op::Range(_) | Op::Txn(_) => KeyRange::ALL,
+    }
+}
