@@ -122,6 +122,7 @@ impl Watch {
             keys: Some(self.keys.clone()),
             after: self.position.progress,
             with_previous: self.with_previous,
+            ..Default::default()
         };
         self.position.resume();
 
@@ -156,7 +157,7 @@ mod tests {
             }),
             ..Default::default()
         };
-        v1::WatchResponse { events: events.iter().map(event).collect(), progress }
+        v1::WatchResponse { events: events.iter().map(event).collect(), progress, initial: false }
     }
 
     fn keys(events: &[v1::Event]) -> Vec<String> {

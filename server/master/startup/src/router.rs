@@ -103,12 +103,13 @@ pub(super) fn build(
         tls_dir: master.tls_dir.clone(),
     };
 
-    let mut router = store_routes(master, &status, backup_source.clone())?;
+    let grpc = grpc_options(master, backup_source.clone());
+    let mut router = store_routes(master, &status, &grpc)?;
     let mut node_monitor = None;
     let mut manager = None;
     if let Some(api) = api {
         let (timers, timers_route) = TimerTransfer::new(node.clone(), status.clone());
-        router = with_kubernetes(router, master, &api, &tunnels)
+        router = with_kubernetes(router, master, &api, &grpc, &tunnels)
             .merge(timers_route)
             .merge(signing_key::router(tokens));
         if options.controllers.includes(selection::NODE_LIFECYCLE) {
@@ -148,20 +149,24 @@ pub(super) fn build(
 fn store_routes(
     master: &Master,
     status: &Arc<MasterStatus>,
-    source: BackupSource,
+    grpc: &trireme_grpc::Options,
 ) -> Result<Router> {
+    let masters = master_discovery::router(master.node.clone());
+    Ok(monitoring::router(status.clone()).merge(masters).merge(trireme_grpc::router(grpc)?))
+}
+
+fn grpc_options(master: &Master, source: BackupSource) -> trireme_grpc::Options {
     let for_joiners = trireme_grpc::JoinCredentials {
         ca: master.active_ca.subscribe(),
         keyring: master.keyring.clone(),
     };
-    let grpc = trireme_grpc::router(&trireme_grpc::Options {
+    trireme_grpc::Options {
         node: master.node.clone(),
         registry_is_free: master.mode == Mode::StoreOnly,
         source,
         credentials: Arc::new(for_joiners),
-    })?;
-    let masters = master_discovery::router(master.node.clone());
-    Ok(monitoring::router(status.clone()).merge(masters).merge(grpc))
+        grant_budget: Arc::default(),
+    }
 }
 
 /// Adds the routes of Kubernetes. The order matters: a middleware covers only the routes that were
@@ -170,6 +175,7 @@ fn with_kubernetes(
     router: Router,
     master: &Master,
     api: &Arc<Api>,
+    grpc: &trireme_grpc::Options,
     tunnels: &AgentTunnels,
 ) -> Router {
     let Master { node, keyring, active_ca, tls_dir, .. } = master;
@@ -184,7 +190,7 @@ fn with_kubernetes(
         .merge(ca_rotation::router(node.clone(), active_ca.subscribe(), tls_dir.clone()));
     trireme_upgrade::with_inbox(router)
         .merge(tunnels.clone().router())
-        .merge(trireme_grpc::objects_router(api.clone()))
+        .merge(trireme_grpc::objects_router(api.clone(), grpc))
         .merge(api.clone().router())
 }
 

@@ -4,6 +4,11 @@ use api_rest::access::AuditedCall;
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::map_request;
+use raft_state::KeyRange;
+use raft_state::Txn;
+use raft_state::txn::Op;
+
+use crate::grants::pattern_of;
 
 /// Calls that change nothing and return no key and no backup. Their verb is `get`; all
 /// other calls have `post`.
@@ -18,8 +23,8 @@ const READS: [&str; 8] = [
     "Store/Watch",
 ];
 
-/// Marks the calls of `trireme.v1` for the audit. Those of `Objects` do not come here: they pass
-/// the API's own filters.
+/// Marks the calls of `trireme.v1` for the audit. Of `Objects`, only a transaction comes here: the
+/// others pass the API's own filters.
 pub fn mark_audited(router: Router) -> Router {
     router.layer(map_request(mark))
 }
@@ -39,4 +44,25 @@ const VALUE_CHARS_MAX: usize = 1024;
 pub(super) fn annotate(key: &str, value: &str) {
     let value: String = value.chars().take(VALUE_CHARS_MAX).collect();
     api_rest::access::annotate(&format!("trireme.io/{key}"), &value);
+}
+
+/// Adds `trireme.io/written-keys`: what the puts and deletions of both branches name, as a JSON list in the
+/// form of grants. The list is never cut, so that no write can hide behind others.
+pub(super) fn annotate_keys(txn: &Txn) {
+    api_rest::access::annotate_with("trireme.io/written-keys", || {
+        let mut keys = Vec::new();
+        add_written_keys(txn, &mut keys);
+        api_json::json!(keys).to_string()
+    });
+}
+
+fn add_written_keys(txn: &Txn, keys: &mut Vec<String>) {
+    for op in txn.then.iter().chain(&txn.otherwise) {
+        match op {
+            Op::Put(put) => keys.push(pattern_of(&KeyRange::one(put.key.clone()))),
+            Op::Delete(delete) => keys.push(pattern_of(&delete.keys)),
+            Op::Txn(nested) => add_written_keys(nested, keys),
+            Op::Range(_) => {}
+        }
+    }
 }

@@ -15,8 +15,11 @@ mod grants;
 mod gzip;
 mod history;
 mod join;
+mod listing;
 mod maintenance;
 mod messages;
+mod object_call;
+mod object_watch;
 mod objects;
 mod request_body;
 mod response_body;
@@ -24,8 +27,10 @@ mod rest_call;
 mod revocations;
 mod status;
 mod store;
+mod store_watch;
 mod store_write;
 mod target;
+mod transact;
 mod txn;
 
 use std::convert::Infallible;
@@ -53,6 +58,7 @@ use trireme_backup::BackupSource;
 use crate::grants::{Caller, Grants};
 
 pub use audit::mark_audited;
+pub use grant_budget::GrantBudget;
 pub use join::JoinCredentials;
 
 /// What a joining master calls before it has a certificate: joining checks its token.
@@ -68,6 +74,8 @@ pub struct Options {
     pub source: BackupSource,
     /// What joining masters get.
     pub credentials: Arc<JoinCredentials>,
+    /// Shared by all calls that write keys.
+    pub grant_budget: Arc<GrantBudget>,
 }
 
 /// The routes of all services, without a fallback: other paths belong to the Kubernetes API.
@@ -87,12 +95,8 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
     let reflection_v1alpha =
         reflection().build_v1alpha()?.max_decoding_message_size(request_body::SMALL_BYTES_MAX);
 
-    let store = StoreServer::new(store::Service::new(
-        options.node.clone(),
-        options.source.keyring.clone(),
-        options.registry_is_free,
-    ))
-    .max_decoding_message_size(request_body::REQUEST_BYTES_MAX);
+    let store = StoreServer::new(store::Service::new(options))
+        .max_decoding_message_size(request_body::REQUEST_BYTES_MAX);
     let maintenance = MaintenanceServer::new(maintenance::Service::new(
         options.node.clone(),
         options.source.clone(),
@@ -115,9 +119,15 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
 }
 
 /// The routes of `trireme.v1.Objects`. The API's own filters see every call.
-pub fn objects_router(api: Arc<Api>) -> Router {
-    let objects = ObjectsServer::new(objects::Service { api: api.clone().router() });
-    let router = add_service(Router::new(), objects).route_layer(Extension(api.clone()));
+pub fn objects_router(api: Arc<Api>, options: &Options) -> Router {
+    let transactions = transact::Service::new(api.clone(), options);
+    let objects = ObjectsServer::new(objects::Service { api: api.clone().router(), transactions });
+    // A transaction is also audited as a whole, and has one identity for its objects and its keys.
+    let transact = Router::new()
+        .route_service(transact::PATH, objects.clone())
+        .route_layer(middleware::from_fn(request_body::count_fields))
+        .route_layer(middleware::from_fn_with_state(api.clone(), api_rest::identified));
+    let router = add_service(mark_audited(transact), objects).route_layer(Extension(api.clone()));
     router.route_layer(middleware::from_fn_with_state(api, request_body::read_authenticated))
 }
 
@@ -191,9 +201,7 @@ async fn serve_grantee(
     let (mut head, body) = request.into_parts();
     let until = deadline::deadline(&MetadataMap::from_headers(head.headers.clone()));
     let grantee = Grantee::admit(api, identity, &head.extensions, until).await;
-    let grantee = Arc::new(
-        grantee.map_err(|status| rest_call::failure(status.code.into(), &status.to_json()))?,
-    );
+    let grantee = Arc::new(grantee.map_err(rest_call::refusal)?);
     let grants = Grants::of(grantee.clone());
     grants.check_any(head.uri.path().trim_start_matches('/'))?;
 

@@ -7,6 +7,9 @@ use bytes::Bytes;
 use raft_state::{KeyRange, RESERVED_KEY, RangeEnd};
 use tonic::Status;
 
+/// About how many bytes a message of a stream holds: gRPC clients take 4 MiB.
+pub(super) const MESSAGE_BYTES: usize = 1 << 20;
+
 /// The lowest key that clients may use.
 pub(super) const LOWEST_KEY: &[u8] = b"\0";
 

@@ -1,64 +1,46 @@
 //! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same
 //! filters and handlers.
 
-use api_json::{RawJson, Value, json};
+use api_json::{RawJson, json};
 use api_proto::v1;
-use api_proto::v1::patch_object_request::Type as PatchType;
 use axum::Router;
-use axum::body::BodyDataStream;
-use bytes::{Bytes, BytesMut};
-use futures::TryStreamExt;
-use futures::stream::{self, BoxStream};
+use bytes::Bytes;
+use futures::stream::BoxStream;
 use http::Method;
 use serde::Deserialize;
 use tonic::{Request, Response, Status};
 
-use crate::rest_call::{RestCall, failure, invalid, parse, path, read};
+use crate::object_call::{ObjectCall, object, object_of};
+use crate::rest_call::{RestCall, invalid, parse, path, read};
 use crate::target::{self, Namespace};
-use crate::{discovery, history, response_body, status};
-
-const JSON: &str = "application/json";
+use crate::{discovery, history, object_watch, response_body, status, transact};
 
 type Answer<T> = Result<Response<T>, Status>;
 
 pub(super) struct Service {
     /// The routes of the Kubernetes API.
     pub(super) api: Router,
+    pub(super) transactions: transact::Service,
 }
 
 impl Service {
     /// Sends a request about one object.
-    async fn one(
-        &self,
-        call: RestCall,
-        method: Method,
-        target: Option<v1::ObjectRef>,
-    ) -> Answer<v1::Object> {
-        let mut target = target.unwrap_or_default();
-        if method == Method::POST && target.subresource.is_empty() {
-            target.name.clear();
-        } else if target.name.is_empty() {
-            return Err(invalid("target.name is required"));
-        }
-
+    async fn one(&self, request: Result<ObjectCall, Status>) -> Answer<v1::Object> {
+        let ObjectCall { call, method, target } = request?;
         let response = target::send(&self.api, call, method, &target, Namespace::Required).await?;
-        // A warning of Kubernetes is `299 - "text"`.
-        let headers = response.headers().get_all(http::header::WARNING).iter();
-        let warnings = headers
-            .filter_map(|value| parse(value.as_bytes().strip_prefix(b"299 - ")?).ok())
-            .collect();
-        Ok(Response::new(v1::Object { warnings, ..object(read(response).await?)? }))
+        Ok(Response::new(object_of(response).await?))
     }
 }
 
 #[tonic::async_trait]
 impl v1::objects_server::Objects for Service {
     type WatchStream = BoxStream<'static, Result<v1::ObjectEvent, Status>>;
+    type WatchBatchesStream = BoxStream<'static, Result<v1::ObjectEventBatch, Status>>;
 
     async fn get(&self, request: Request<v1::GetObjectRequest>) -> Answer<v1::Object> {
         let (call, get) = RestCall::of(request);
         let call = call.at(&get.at)?.with("resourceVersion", &get.resource_version);
-        self.one(call, Method::GET, get.target).await
+        self.one(ObjectCall::new(call, Method::GET, get.target)).await
     }
 
     async fn list(&self, request: Request<v1::ListObjectsRequest>) -> Answer<v1::ObjectList> {
@@ -113,75 +95,42 @@ impl v1::objects_server::Objects for Service {
         }))
     }
 
-    async fn watch(
+    async fn watch(&self, request: Request<v1::WatchObjectsRequest>) -> Answer<Self::WatchStream> {
+        Ok(response_body::stream(object_watch::events(&self.api, request).await?))
+    }
+
+    async fn watch_batches(
         &self,
-        mut request: Request<v1::WatchObjectsRequest>,
-    ) -> Answer<Self::WatchStream> {
-        let begins_now = request.get_ref().resource_version.is_empty();
-        if request.get_ref().resource_version == "0" {
-            // In REST, "0" allows a stale state. Without a version, a watch begins with the latest.
-            request.get_mut().resource_version.clear();
-            request.extensions_mut().insert(api_rest::ResumableWatch);
-        }
-        let (call, watch) = RestCall::of(request);
-        let target = watch
-            .target
-            .filter(|target| target.subresource.is_empty())
-            .ok_or_else(|| invalid("target.subresource must be empty for a watch"))?;
-
-        let call = call
-            .with("watch", "true")
-            .with("allowWatchBookmarks", "true")
-            .with("resourceVersion", &watch.resource_version)
-            .with_if(begins_now, "sendInitialEvents", "false")
-            .with_if(begins_now, "resourceVersionMatch", "NotOlderThan")
-            .with("labelSelector", &watch.label_selector)
-            .with("fieldSelector", &watch.field_selector);
-
-        let response =
-            target::send(&self.api, call, Method::GET, &target, Namespace::Optional).await?;
-        let body = response.into_body().into_data_stream();
-        let events = Events { body, pending: BytesMut::new() };
-        Ok(response_body::stream(stream::try_unfold(events, Events::next)))
+        request: Request<v1::WatchBatchesRequest>,
+    ) -> Answer<Self::WatchBatchesStream> {
+        Ok(response_body::stream(object_watch::batches(&self.api, request).await?))
     }
 
     async fn create(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
         let (call, write) = RestCall::of(request);
-        let call = call.with_options(write.options).with_body(JSON, write.json);
-        self.one(call, Method::POST, write.target).await
+        self.one(ObjectCall::create(call, write)).await
     }
 
     async fn update(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
         let (call, write) = RestCall::of(request);
-        let call = call.with_options(write.options).with_body(JSON, write.json);
-        self.one(call, Method::PUT, write.target).await
+        self.one(ObjectCall::update(call, write)).await
     }
 
     async fn patch(&self, request: Request<v1::PatchObjectRequest>) -> Answer<v1::Object> {
         let (call, patch) = RestCall::of(request);
-        let patch_type =
-            PatchType::try_from(patch.r#type).map_err(|error| invalid(format!("type: {error}")))?;
-        let media_type = match patch_type {
-            PatchType::Merge => "application/merge-patch+json",
-            PatchType::Json => "application/json-patch+json",
-            PatchType::StrategicMerge => "application/strategic-merge-patch+json",
-            PatchType::Apply => "application/apply-patch+yaml",
-        };
-        let call = call.with_options(patch.options).with_if(patch.force, "force", "true");
-        self.one(call.with_body(media_type, patch.patch), Method::PATCH, patch.target).await
+        self.one(ObjectCall::patch(call, patch)).await
     }
 
     async fn delete(&self, request: Request<v1::DeleteObjectRequest>) -> Answer<v1::Object> {
         let (call, delete) = RestCall::of(request);
-        let given = |text: String| Some(text).filter(|text| !text.is_empty());
-        let options = json!({
-            "dryRun": delete.dry_run.then_some(["All"]),
-            "gracePeriodSeconds": delete.grace_period_seconds,
-            "propagationPolicy": given(delete.propagation_policy),
-            "preconditions": {"uid": given(delete.uid), "resourceVersion": given(delete.resource_version)},
-        });
-        self.one(call.with_body(JSON, options.to_string().into()), Method::DELETE, delete.target)
-            .await
+        self.one(ObjectCall::delete(call, delete)).await
+    }
+
+    async fn transact(
+        &self,
+        request: Request<v1::TransactRequest>,
+    ) -> Answer<v1::TransactResponse> {
+        self.transactions.run(&self.api, request).await.map(Response::new)
     }
 
     async fn delete_collection(
@@ -233,35 +182,6 @@ impl v1::objects_server::Objects for Service {
     }
 }
 
-/// The events of a watch's response, one a line.
-struct Events {
-    body: BodyDataStream,
-    pending: BytesMut,
-}
-
-impl Events {
-    async fn next(mut self) -> Result<Option<(v1::ObjectEvent, Self)>, Status> {
-        let mut searched = 0;
-        loop {
-            if let Some(end) = self.pending[searched..].iter().position(|byte| *byte == b'\n') {
-                let line = self.pending.split_to(searched + end + 1).freeze();
-                if self.pending.is_empty() {
-                    // An idle watch keeps no buffer.
-                    self.pending = BytesMut::new();
-                }
-                return Ok(Some((event(&line)?, self)));
-            }
-
-            searched = self.pending.len();
-            let chunk = self.body.try_next().await;
-            match chunk.map_err(|error| Status::unavailable(error.to_string()))? {
-                Some(more) => self.pending.extend_from_slice(&more),
-                None => return Ok(None),
-            }
-        }
-    }
-}
-
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 struct Metadata {
@@ -289,47 +209,15 @@ async fn count_items(response: axum::response::Response) -> Result<u64, Status> 
     Ok(parse::<List<'_>>(&read(response).await?)?.items.len() as u64)
 }
 
-fn event(line: &Bytes) -> Result<v1::ObjectEvent, Status> {
-    #[derive(Deserialize)]
-    struct Event<'a> {
-        r#type: &'a str,
-        #[serde(borrow)]
-        object: RawJson<'a>,
-    }
-    let event: Event<'_> = parse(line)?;
-    let json = line.slice_ref(event.object.get().as_bytes());
-    let Some(known) = v1::object_event::Type::from_str_name(event.r#type) else {
-        let status: Value = parse(&json)?;
-        return Err(failure(status["code"].as_u64().unwrap_or_default(), &status));
-    };
-    Ok(v1::ObjectEvent { r#type: known.into(), object: Some(object(json)?) })
-}
-
-fn object(json: Bytes) -> Result<v1::Object, Status> {
-    #[derive(Deserialize)]
-    struct Head {
-        #[serde(default)]
-        metadata: Metadata,
-    }
-    Ok(v1::Object {
-        resource_version: parse::<Head>(&json)?.metadata.resource_version,
-        json,
-        warnings: Vec::new(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn lists_and_events_pass_on_objects_with_any_key() {
+    fn lists_pass_on_objects_with_any_key() {
         let object = r#"{"metadata":{},"data":{"$serde_json::private::RawValue":"x"}}"#;
 
         let list = Bytes::from(format!(r#"{{"metadata":{{}},"items":[{object}]}}"#));
         assert_eq!(parse::<List<'_>>(&list).unwrap().items[0].get(), object);
-
-        let line = Bytes::from(format!(r#"{{"type":"ADDED","object":{object}}}"#));
-        assert_eq!(event(&line).unwrap().object.unwrap().json, object);
     }
 }

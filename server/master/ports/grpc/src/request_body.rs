@@ -13,9 +13,9 @@ use tonic::Status;
 use tonic::metadata::MetadataMap;
 
 use crate::deadline::deadline;
-use crate::rest_call::{failure, no_room};
+use crate::rest_call::{no_room, refusal};
 use crate::txn::check_operations;
-use crate::{gzip, response_body};
+use crate::{gzip, response_body, transact};
 
 /// The largest message of an administrator, or of a user with a grant of keys: what a proposal may
 /// hold, and a little for its envelope.
@@ -54,7 +54,22 @@ pub(super) async fn read_authenticated(
             drop(reservation);
             serve(account, call, next).await
         }
-        Err(status) => failure(status.code.into(), &status.to_json()).into_http(),
+        Err(status) => refusal(status).into_http(),
+    }
+}
+
+/// Refuses a transaction over objects whose message, which has been read, has too many fields to be
+/// decoded.
+pub(super) async fn count_fields(call: Request, next: Next) -> Response {
+    let (head, body) = call.into_parts();
+    let checked = match to_bytes(body, OBJECT_BYTES_MAX).await {
+        Ok(message) => transact::check_size(message.get(gzip::HEAD_BYTES..).unwrap_or_default())
+            .map(|()| message),
+        Err(error) => Err(Status::internal(error.to_string())),
+    };
+    match checked {
+        Ok(message) => next.run(Request::from_parts(head, message.into())).await,
+        Err(refusal) => refusal.into_http(),
     }
 }
 

@@ -168,6 +168,20 @@ impl RestCall {
         }
     }
 
+    pub(super) fn into_request(
+        self,
+        method: Method,
+        path: &str,
+    ) -> Result<http::Request<Bytes>, Status> {
+        let request = http::Request::builder()
+            .method(method)
+            .uri(format!("{}{path}?{}", self.root, self.query));
+        let mut request = request.body(self.body).map_err(|error| invalid(error.to_string()))?;
+        *request.headers_mut() = self.headers;
+        *request.extensions_mut() = self.extensions;
+        Ok(request)
+    }
+
     /// As [`Self::send`], for any path.
     pub(super) async fn send_to(
         self,
@@ -175,14 +189,7 @@ impl RestCall {
         method: Method,
         path: &str,
     ) -> Result<Response, Status> {
-        let request = http::Request::builder()
-            .method(method)
-            .uri(format!("{}{path}?{}", self.root, self.query));
-        let mut request =
-            request.body(Body::from(self.body)).map_err(|error| invalid(error.to_string()))?;
-        *request.headers_mut() = self.headers;
-        *request.extensions_mut() = self.extensions;
-
+        let request = self.into_request(method, path)?.map(Body::from);
         let Ok(response) = api.clone().oneshot(request).await;
         let code = response.status();
         if code.is_success() {
@@ -195,15 +202,19 @@ impl RestCall {
     }
 }
 
+/// The gRPC status of a refusal by the API.
+pub(super) fn refusal(status: api_rest::Status) -> Status {
+    failure(status.code.into(), &status.to_json())
+}
+
 /// The refusal of a malformed call.
 pub(super) fn invalid(message: impl Into<String>) -> Status {
-    failure(400, &api_rest::Status::bad_request(message).to_json())
+    refusal(api_rest::Status::bad_request(message))
 }
 
 /// The refusal of a call for which there is no memory, as REST words it.
-pub(super) fn no_room(refusal: api_memory::NoRoom) -> Status {
-    let status = api_rest::Status::from(refusal);
-    failure(status.code.into(), &status.to_json())
+pub(super) fn no_room(cause: api_memory::NoRoom) -> Status {
+    refusal(cause.into())
 }
 
 /// The whole body of a response.

@@ -1,43 +1,34 @@
 //! `trireme.v1.Store`: reads, watches, transactions and leases.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use api_memory::{Account, MemoryStage, PastError, Reservation, UNCOUNTED_BYTES_MAX};
 use api_proto::v1;
 use api_rest::Api;
 use api_rest::access::{KeyVerb, WatchToken};
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::StreamExt;
 use futures::stream::{self, BoxStream};
-use futures::{FutureExt, StreamExt};
-use raft_node::Node;
-use raft_state::store::{
-    Cursor, EventBatch, LEASE_MARGIN, LeaseTime, PastRead, ReadError, ReadLevel, Store,
-};
+use raft_state::store::{LEASE_MARGIN, LeaseTime, PastRead, ReadError, ReadLevel, Store};
 use raft_state::txn::OpResponses;
 use raft_state::{
-    Command, Event, KeyRange, Keyring, Outcome, RangeEnd, Refusal, Revision, Snapshot, State, Txn,
+    Command, KeyRange, Keyring, Outcome, RangeEnd, Refusal, Revision, Snapshot, State, Txn,
 };
 use tonic::{Request, Response, Status};
 
 use crate::deadline::deadline;
 use crate::grant_budget::{self, GrantBudget};
 use crate::grants::{Caller, REGISTRY};
+use crate::listing::{Level, Listing};
 use crate::messages::{LOWEST_KEY, entry, range};
 use crate::response_body::{self, paced};
 use crate::rest_call::no_room;
 use crate::status::mark_not_applied;
+use crate::store_watch::{self, Watch};
 use crate::store_write::StoreWrite;
-use crate::{account, status, txn};
+use crate::{Options, account, audit, status, txn};
 
-/// About how many bytes a message of a stream holds: gRPC clients take 4 MiB.
-const MESSAGE_BYTES: usize = 1 << 20;
-/// Events read from a cursor at a time.
-const EVENTS_MAX: usize = 1000;
-/// The least time before a message without events.
-const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// The shortest and the longest time of a lease, as in etcd's API.
 const TTL_MIN_S: i64 = 2;
 const TTL_MAX_S: i64 = 9_000_000_000;
@@ -46,13 +37,17 @@ pub(super) struct Service {
     keyring: Arc<dyn Keyring>,
     store: Arc<dyn Store>,
     registry_is_free: bool,
-    budget: GrantBudget,
+    budget: Arc<GrantBudget>,
 }
 
 impl Service {
-    pub(super) fn new(node: Arc<Node>, keyring: Arc<dyn Keyring>, registry_is_free: bool) -> Self {
-        let store = api_rest::quorum::fail_fast(node);
-        Self { store, keyring, registry_is_free, budget: GrantBudget::default() }
+    pub(super) fn new(options: &Options) -> Self {
+        Self {
+            store: api_rest::quorum::fail_fast(options.node.clone()),
+            keyring: options.source.keyring.clone(),
+            registry_is_free: options.registry_is_free,
+            budget: options.grant_budget.clone(),
+        }
     }
 
     /// The id of a call's lease, if the caller may use it.
@@ -172,16 +167,19 @@ impl v1::store_server::Store for Service {
         let account = account(request.extensions());
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
+        let level = Level::of(&request)?;
         let keys = range(request.keys)?;
         caller.check(KeyVerb::Read, &keys)?;
 
         let remaining = if request.limit == 0 { u64::MAX } else { request.limit };
         // One more key tells whether there are more.
         let limit = usize::try_from(remaining).unwrap_or(usize::MAX).saturating_add(1);
+        // One prefix stands for any number of keys.
+        let limit = if level.is_some() { usize::MAX } else { limit };
         let (snapshot, room) =
             self.read(&account, request.freshness, keys.clone(), limit, until).await?;
         let listing =
-            Listing { snapshot, keys: Some(keys), remaining, keys_only: request.keys_only };
+            Listing { snapshot, keys: Some(keys), remaining, keys_only: request.keys_only, level };
         Ok(paced(response_body::stream(stream::iter(listing).map(Ok)), room))
     }
 
@@ -208,9 +206,20 @@ impl v1::store_server::Store for Service {
 
         // The key is in the request's buffer, the range and the cursor.
         let room = account.open(3 * prefix.len()).map_err(no_room)?;
-        let after = match request.after {
-            Some(after) => after,
-            None => self.read(&account, None, keys.clone(), 0, until).await?.0.revision(),
+        let (after, begin) = match request.after {
+            Some(_) if request.initial => {
+                return Err(Status::invalid_argument("a watch takes after or initial, not both"));
+            }
+            Some(after) => (after, store_watch::begin_at(after)),
+            None => {
+                let latest = self.read(&account, None, keys.clone(), 0, until).await?.0;
+                let after = latest.revision();
+                if request.initial {
+                    (after, store_watch::begin_with(latest, keys.clone()))
+                } else {
+                    (after, store_watch::begin_at(after))
+                }
+            }
         };
         let mut cursor = self
             .store
@@ -220,24 +229,15 @@ impl v1::store_server::Store for Service {
         cursor.enable_progress();
         cursor.limit_disk_reads(Arc::new(account.clone()));
 
-        let begin = v1::WatchResponse { events: Vec::new(), progress: after };
-        let watch = Watch {
-            cursor,
-            revoked: caller.revoked(keys.clone()).boxed(),
-            keys,
-            with_previous: request.with_previous,
-            progress: after,
-            unsent: VecDeque::new(),
-            reached: after,
-            sent_at: Instant::now(),
-        };
+        let mut watch = Watch::new(cursor, caller, keys, after, request.with_previous);
+        watch.report_at(self.store.clone(), request.report_at);
         let next = |mut watch: Watch| async move { Ok(Some((watch.next().await?, watch))) };
         let mut changes = stream::try_unfold(watch, next).boxed();
         if let Some(token) = token {
             changes =
                 token.guard(changes).chain(stream::iter([Err(status::token_ended())])).boxed();
         }
-        let response = response_body::stream(stream::once(async { Ok(begin) }).chain(changes));
+        let response = response_body::stream(begin.map(Ok).chain(changes));
         Ok(paced(response, room))
     }
 
@@ -250,6 +250,9 @@ impl v1::store_server::Store for Service {
         // A program on the bare protocol sends no id, and would take a part of a range for all.
         let room = if write.id.is_some() { txn::ENTRY_BYTES_MAX } else { usize::MAX };
         let txn = txn::read(request.into_inner()).map_err(mark_not_applied)?;
+        if !txn.is_read_only() {
+            audit::annotate_keys(&txn);
+        }
         write.caller.check_txn(&txn, || self.store.snapshot())?;
         if !self.registry_is_free && txn.writes_to(&KeyRange::prefix(REGISTRY.into())) {
             let message = "keys below /registry/ must be written through the Kubernetes API";
@@ -371,117 +374,4 @@ fn lease(
     let time = time.ok_or_else(|| status::refused(&Refusal::LeaseNotFound))?;
     let remaining_ms = i64::try_from(time.left.as_millis()).unwrap_or(i64::MAX);
     Ok(Response::new(v1::Lease { id, ttl_seconds: time.granted_s, remaining_ms }))
-}
-
-/// The messages of a list that are not sent yet. The snapshot does not change, however long the
-/// client takes.
-struct Listing {
-    snapshot: Snapshot,
-    /// Keys that are not sent yet; `None` after the last message.
-    keys: Option<KeyRange>,
-    /// How many more entries the request's limit allows.
-    remaining: u64,
-    keys_only: bool,
-}
-
-impl Iterator for Listing {
-    type Item = v1::ListResponse;
-
-    fn next(&mut self) -> Option<v1::ListResponse> {
-        let keys = self.keys.take()?;
-        let mut response =
-            v1::ListResponse { revision: self.snapshot.revision(), ..Default::default() };
-        let mut bytes = 0;
-        for found in self.snapshot.between(&keys) {
-            if self.remaining == 0 {
-                response.more = true;
-                return Some(response);
-            }
-
-            let value_bytes = if self.keys_only { 0 } else { found.value_len() };
-            bytes += found.key.len() + value_bytes + 64;
-            if bytes > MESSAGE_BYTES && !response.entries.is_empty() {
-                self.keys = Some(KeyRange { start: found.key_bytes(), end: keys.end });
-                return Some(response);
-            }
-
-            self.remaining -= 1;
-            let mut sent = entry(found);
-            if self.keys_only {
-                sent.value.clear();
-            }
-            response.entries.push(sent);
-        }
-        Some(response)
-    }
-}
-
-/// A watch with its position.
-struct Watch {
-    cursor: Box<dyn Cursor>,
-    /// Ends with the refusal, when the caller loses its grant.
-    revoked: BoxFuture<'static, Status>,
-    keys: KeyRange,
-    with_previous: bool,
-    /// The revision up to which the client has all events.
-    progress: u64,
-    /// The events after `progress`, up to `reached`.
-    unsent: VecDeque<Event>,
-    reached: u64,
-    /// When the last message was sent.
-    sent_at: Instant,
-}
-
-impl Watch {
-    /// Waits for events, or until a progress message is due.
-    async fn next(&mut self) -> Result<v1::WatchResponse, Status> {
-        while self.unsent.is_empty() {
-            let EventBatch { mut events, progress } = tokio::select! {
-                biased;
-                refusal = &mut self.revoked => return Err(refusal),
-                batch = self.cursor.next(EVENTS_MAX) => batch.map_err(|error| status::from_watch_error(&error))?,
-                () = tokio::time::sleep_until((self.sent_at + PROGRESS_EVERY).into()), if self.reached > self.progress => break,
-            };
-            events.retain(|event| self.keys.contains(&event.entry.key));
-            self.unsent = events.into();
-            self.reached = progress;
-            if self.sent_at.elapsed() >= PROGRESS_EVERY {
-                break;
-            }
-        }
-        self.sent_at = Instant::now();
-        Ok(self.message())
-    }
-
-    /// Progress moves only with the last event of a revision.
-    fn message(&mut self) -> v1::WatchResponse {
-        let mut events = Vec::new();
-        let mut bytes = 0;
-        while let Some(event) = self.unsent.front() {
-            let sent = self.event(event);
-            bytes += prost::Message::encoded_len(&sent);
-            if bytes > MESSAGE_BYTES && !events.is_empty() {
-                return v1::WatchResponse {
-                    events,
-                    progress: self.progress.max(event.revision - 1),
-                };
-            }
-            events.push(sent);
-            self.unsent.pop_front();
-        }
-
-        self.unsent = VecDeque::new();
-        self.progress = self.reached;
-        v1::WatchResponse { events, progress: self.progress }
-    }
-
-    fn event(&self, event: &Event) -> v1::Event {
-        let kind = if event.deleted { v1::event::Kind::Delete } else { v1::event::Kind::Put };
-        let previous = if self.with_previous { event.previous.as_ref() } else { None };
-        v1::Event {
-            kind: kind.into(),
-            entry: Some(entry(&event.entry)),
-            previous: previous.map(entry),
-        }
-    }
 }

@@ -11,7 +11,7 @@ use tonic::{Request, Status};
 use crate::deadline::deadline;
 use crate::grant_budget::GrantBudget;
 use crate::grants::Caller;
-use crate::rest_call::failure;
+use crate::rest_call::refusal;
 use crate::status::{self, mark_not_applied};
 
 /// A call that writes.
@@ -82,8 +82,4 @@ impl StoreWrite {
             outcome => Ok((outcome, record)),
         }
     }
-}
-
-fn refusal(status: api_rest::Status) -> Status {
-    failure(status.code.into(), &status.to_json())
 }

@@ -32,7 +32,7 @@ pub(super) fn read(request: v1::TxnRequest) -> Result<Txn, Status> {
     })
 }
 
-fn compare(compare: v1::Compare) -> Result<Compare, Status> {
+pub(super) fn compare(compare: v1::Compare) -> Result<Compare, Status> {
     use v1::compare::{Operand as Wire, Relation as WireRelation};
     let unknown = |error| Status::invalid_argument(format!("relation: {error}"));
     let relation = match WireRelation::try_from(compare.relation).map_err(unknown)? {
@@ -65,20 +65,21 @@ fn operation(op: v1::Op) -> Result<Op, Status> {
             count_only: false,
             bounds: Default::default(),
         }),
-        Wire::Put(put) if put.key.is_empty() => {
-            return Err(Status::invalid_argument("key must not be empty"));
-        }
-        Wire::Put(put) => Op::Put(Put {
-            key: put.key,
-            value: Some(put.value),
-            lease: Some(put.lease),
-            want_previous: false,
-        }),
-        Wire::Delete(delete) => {
-            Op::Delete(Delete { keys: range(delete.keys)?, want_previous: false })
-        }
+        Wire::Put(op) => Op::Put(put(op)?),
+        Wire::Delete(op) => Op::Delete(delete(op)?),
         Wire::Txn(txn) => Op::Txn(read(txn)?),
     })
+}
+
+pub(super) fn put(put: v1::PutOp) -> Result<Put, Status> {
+    if put.key.is_empty() {
+        return Err(Status::invalid_argument("key must not be empty"));
+    }
+    Ok(Put { key: put.key, value: Some(put.value), lease: Some(put.lease), want_previous: false })
+}
+
+pub(super) fn delete(delete: v1::DeleteOp) -> Result<Delete, Status> {
+    Ok(Delete { keys: range(delete.keys)?, want_previous: false })
 }
 
 /// What a transaction may read or write.

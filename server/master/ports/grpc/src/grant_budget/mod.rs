@@ -54,7 +54,7 @@ const AFTER_REGISTRY: &[u8] = b"/registry0";
 
 /// What this master knows about the grants that have written through it.
 #[derive(Default)]
-pub(super) struct GrantBudget(Mutex<HashMap<u32, Arc<GrantUsage>>>);
+pub struct GrantBudget(Mutex<HashMap<u32, Arc<GrantUsage>>>);
 
 struct GrantUsage {
     window: Arc<Semaphore>,
