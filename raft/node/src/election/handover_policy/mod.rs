@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use raft_membership::MemberId;
+use raft_membership::{MemberId, majority};
 use tokio::time::Instant;
 
 use crate::election::observation::Observation;
@@ -16,7 +16,7 @@ use crate::raft::types::LogId;
 ///
 /// Flapping links have an allowance of their own. Damage and full followers share a third: a successor
 /// of 0.6.0 does not report its own damage, and one may not know yet that its peers are gone. The
-/// leader's own stuck or full disk needs none.
+/// leader's own stuck or full disk needs none, and neither does a leader to which no majority connects.
 const ATTEMPTS: usize = 3;
 const ATTEMPTS_WITHIN: Duration = Duration::from_secs(60);
 
@@ -104,6 +104,11 @@ struct ElectionPause {
 impl HandoverPolicy {
     pub(super) fn begin_term(&mut self) {
         self.term = Term::default();
+        for allowance in
+            [&mut self.allowance, &mut self.flapping_allowance, &mut self.disk_allowance]
+        {
+            allowance.begin_term();
+        }
     }
 
     /// `awake` is the time for which this process has run since the last check.
@@ -140,9 +145,15 @@ impl HandoverPolicy {
             return Action::Stay(StayReason::NoBetterLeader);
         };
 
-        // A comparison with the other disks has shown that the fault is this member's own.
-        let is_exempt =
-            matches!(action, Action::Transfer { reason: Reason::StuckDisk | Reason::FullDisk, .. });
+        // A comparison with the others has shown that the fault is this member's own.
+        let is_exempt = match action {
+            Action::Transfer { reason: Reason::StuckDisk | Reason::FullDisk, .. } => true,
+            Action::Transfer { reason: Reason::Unreachable, .. } => {
+                let reach = seen.reach();
+                reach.of(seen.cluster.leader) < majority(reach.voters)
+            }
+            _ => false,
+        };
         let allowance = match action {
             Action::Transfer { reason: Reason::DamagedDisk | Reason::FullFollowers, .. } => {
                 &mut self.disk_allowance
@@ -217,15 +228,25 @@ fn has_fault(symptoms: &Symptoms) -> bool {
 #[derive(Default)]
 struct Allowance {
     made: VecDeque<Instant>,
+    /// How many attempts this term has had.
+    in_term: usize,
 }
 
 impl Allowance {
+    /// The attempts of the last term count as one from here on: they have led to one election. A
+    /// slow hand-over is asked for again before it ends.
+    fn begin_term(&mut self) {
+        let repeats = std::mem::take(&mut self.in_term).min(self.made.len()).saturating_sub(1);
+        self.made.truncate(self.made.len() - repeats);
+    }
+
     /// Whether another attempt is allowed. If so, it counts.
     fn take(&mut self, now: Instant) -> bool {
         self.made.retain(|at| now.saturating_duration_since(*at) < ATTEMPTS_WITHIN);
         let is_allowed = self.made.len() < ATTEMPTS;
         if is_allowed {
             self.made.push_back(now);
+            self.in_term += 1;
         }
         is_allowed
     }

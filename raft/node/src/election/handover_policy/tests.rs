@@ -40,6 +40,11 @@ fn locked_out(seen: &mut Observation, _: u64) {
     voter(seen, 2).report.unreached = vec![1];
 }
 
+fn closed_port(seen: &mut Observation, ms: u64) {
+    locked_out(seen, ms);
+    voter(seen, 3).report.unreached = vec![1];
+}
+
 fn higher_priority(seen: &mut Observation, _: u64) {
     voter(seen, 2).report.timing.as_mut().unwrap().leader_priority = 200;
 }
@@ -235,7 +240,7 @@ fn a_leader_stays_where_no_other_would_do_better() {
 }
 
 #[test]
-fn only_a_stuck_or_full_disk_makes_a_leader_give_way_often() {
+fn a_fault_that_others_may_share_allows_few_attempts() {
     let times = |fault, length| -> Vec<u64> {
         attempts(fault, length).into_iter().map(|(ms, _)| ms).collect()
     };
@@ -243,6 +248,34 @@ fn only_a_stuck_or_full_disk_makes_a_leader_give_way_often() {
     assert_eq!(times(|seen, _| damage_disks(seen, &[1]), SECOND * 10), [0, 300, 600]);
     assert_eq!(times(stuck_disk, SECOND * 3), [1500, 1800, 2100, 2400, 2700]);
     assert_eq!(times(|seen, _| fill_disks(seen, &[1]), SECOND), [0, 300, 600, 900]);
+}
+
+/// The number of hand-overs in each of five terms of one member, a second apart. Each term ends
+/// after the second attempt would be due.
+fn attempts_by_term(fault: Fault) -> [usize; 5] {
+    let mut policy = HandoverPolicy::default();
+    let begun = Instant::now();
+    let first_ack: AckedAt = openraft::Instant::now();
+    [0, 1, 2, 3, 4].map(|term| {
+        policy.begin_term();
+        let is_attempt = |check: &u32| {
+            let time = SECOND * 2 * term + CHECK * *check;
+            let mut seen = healthy(begun + time, first_ack + time);
+            fault(&mut seen, 0);
+            !matches!(policy.decide(&seen, CHECK, false).action, Action::Stay(_))
+        };
+        (0..40).filter(is_attempt).count()
+    })
+}
+
+#[test]
+fn a_repeated_attempt_counts_as_one_hand_over() {
+    assert_eq!(attempts_by_term(locked_out), [2, 2, 1, 0, 0]);
+}
+
+#[test]
+fn a_leader_to_which_no_majority_connects_always_gives_way() {
+    assert_eq!(attempts_by_term(closed_port), [2; 5]);
 }
 
 #[test]
