@@ -2,6 +2,7 @@
 //! entries for followers that lag a little. Before a downgrade it purges what the older build could
 //! not read.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,9 +39,9 @@ fn kept_bytes(keep_log_bytes: u64, store_bytes: u64) -> u64 {
 }
 
 /// Whether so much log is less to send than another snapshot, and the disk has room for more.
-async fn is_worth_keeping(context: &Context, log_bytes: u64) -> bool {
-    let directory = context.config.data_dir.clone();
-    let headroom = disk_headroom_bytes(context.config.limits.reserve_bytes);
+async fn is_worth_keeping(data_dir: &Path, reserve_bytes: u64, log_bytes: u64) -> bool {
+    let directory = data_dir.to_owned();
+    let headroom = disk_headroom_bytes(reserve_bytes);
     let check = move || {
         Ok(log_bytes <= size_bytes(&directory.join("state"))
             && free_bytes(&directory) > Some(headroom))
@@ -114,7 +115,9 @@ pub(crate) async fn run(
         };
         if let Some(retained) = retention.lowest().filter(|retained| *retained < upto) {
             let bytes = size.bytes_after(Some(retained));
-            if bytes <= retained_max || is_worth_keeping(&context, bytes).await {
+            if bytes <= retained_max
+                || is_worth_keeping(&context.config.data_dir, limits.reserve_bytes, bytes).await
+            {
                 upto = retained;
             } else {
                 tracing::debug!(
@@ -133,6 +136,22 @@ pub(crate) async fn run(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn log_is_kept_up_to_the_size_of_the_state_while_there_is_room() {
+        const STATE_BYTES: u64 = 1 << 20;
+        let directory = tempfile::tempdir().expect("a directory");
+        let data_dir = directory.path();
+        for part in ["state", "log"] {
+            std::fs::create_dir(data_dir.join(part)).expect("a directory");
+            let table = vec![1; STATE_BYTES as usize];
+            std::fs::write(data_dir.join(part).join("1.sst"), table).expect("a table");
+        }
+
+        assert!(is_worth_keeping(data_dir, 0, STATE_BYTES).await);
+        assert!(!is_worth_keeping(data_dir, 0, STATE_BYTES * 3 / 2).await, "a snapshot is smaller");
+        assert!(!is_worth_keeping(data_dir, 1 << 60, STATE_BYTES).await, "the disk has no room");
+    }
 
     #[test]
     fn the_kept_log_grows_with_a_large_store() {
