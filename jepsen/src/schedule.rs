@@ -18,6 +18,8 @@ const CALM_BEFORE_MS: u64 = 1500;
 const BETWEEN_MS: (u64, u64) = (1000, 4500);
 /// How long a layer waits for the masters of its last fault to serve again before the next one.
 const RECOVERY_LIMIT: Duration = Duration::from_secs(20);
+/// How long it then waits, after each of its faults, for all masters: enough to ask them a few times.
+const RECHECK_LIMIT: Duration = Duration::from_secs(1);
 /// How long after its last scheduled fault a layer may still begin one. Recoveries delay the
 /// faults, and take longer as the store grows. This lets a short round have all of its faults
 /// on a slow machine.
@@ -93,6 +95,8 @@ pub fn draw_sequence(
 /// When a fault cannot be injected or ended: that is a failure of the test, not of the cluster.
 pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
     let deadline = steps.last().map_or(Duration::ZERO, |last| last.at + OVERTIME);
+    // Faults that have not recovered in time, perhaps because another layer kept a master down.
+    let mut overdue: Vec<usize> = Vec::new();
     for mut step in steps {
         round.pause(step.at.saturating_sub(round.recorder.now())).await;
         if round.is_over() {
@@ -128,6 +132,14 @@ pub async fn run(round: &Round, steps: Vec<Step>) -> Result<()> {
             );
             if !masters.await.contains(&false) && step.fault.recovered(round, limit).await {
                 round.faults.recover(number, round.recorder.now());
+            } else {
+                overdue.push(number);
+            }
+            // No time limit holds while a fault counts, so one must not count for ever.
+            if !overdue.is_empty() && round.cluster.wait_all_voters(RECHECK_LIMIT).await {
+                for number in overdue.drain(..) {
+                    round.faults.recover(number, round.recorder.now());
+                }
             }
         };
         tokio::join!(recovery, round.expect_service());
