@@ -14,6 +14,10 @@ pub struct Impact {
     pub down: BTreeSet<usize>,
     /// Links that deliver nothing: from, to.
     pub cut: BTreeSet<(usize, usize)>,
+    /// Whether the cut links only keep connections from being opened in their direction.
+    pub closes_ports: bool,
+    /// Masters that start with a damaged state, and may need another master's.
+    pub stateless: BTreeSet<usize>,
     /// Whether everything gets so slow that no time limit holds.
     pub slows: bool,
     /// Whether the guarantee lets it delay single requests by seconds. The majority must still come

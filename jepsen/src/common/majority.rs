@@ -26,8 +26,32 @@ pub fn connected_majority(faults: &[InjectedFault], masters: usize) -> BTreeSet<
         };
         over.is_none()
     };
-    let active: Vec<&Impact> = faults.iter().filter(lasts).map(|fault| &fault.impact).collect();
+    let mut active: Vec<&Impact> = faults.iter().filter(lasts).map(|fault| &fault.impact).collect();
+    let unrecovered = faults.iter().filter(|fault| fault.recovered.is_none());
+    let stateless = unrecovered.flat_map(|fault| &fault.impact.stateless).copied().collect();
+    let stranded = Impact::down(String::new(), stranded(stateless, &active, masters));
+    active.push(&stranded);
     core(&active, masters)
+}
+
+/// The masters without a state that no state can reach, not even by way of each other. A state
+/// crosses any link on which one of the two masters can open a connection.
+fn stranded(mut stateless: BTreeSet<usize>, active: &[&Impact], masters: usize) -> BTreeSet<usize> {
+    let carries = |from: usize, to: usize| {
+        active.iter().all(|impact| {
+            let cuts = [(from, to), (to, from)].map(|link| impact.cut.contains(&link));
+            let is_cut = if impact.closes_ports { cuts == [true; 2] } else { cuts.contains(&true) };
+            !is_cut && !impact.down.contains(&from)
+        })
+    };
+    while let Some(supplied) = stateless
+        .iter()
+        .copied()
+        .find(|to| (0..masters).any(|from| !stateless.contains(&from) && carries(from, *to)))
+    {
+        stateless.remove(&supplied);
+    }
+    stateless
 }
 
 /// Cuts `0..length` into spans. A fault counts until the masters that it affected serve again.
@@ -193,6 +217,34 @@ mod tests {
         assert_eq!(beside_one_off(fault(1, false, false)), [].into());
         assert_eq!(beside_one_off(fault(1, true, false)), [1, 2].into());
         assert_eq!(beside_one_off(fault(1, true, true)), [].into());
+    }
+
+    #[test]
+    fn a_master_without_a_state_counts_if_one_can_reach_it() {
+        let check = |masters: usize, stateless: &[usize], network: Impact, expected: &[usize]| {
+            let fault = |impact, ended| InjectedFault {
+                nemesis: "",
+                impact,
+                begun: Duration::ZERO,
+                ended,
+                recovered: None,
+            };
+            let restart =
+                Impact { stateless: stateless.iter().copied().collect(), ..Impact::default() };
+            let faults = [fault(restart, Some(Duration::ZERO)), fault(network, None)];
+            let expected = expected.iter().copied().collect();
+            assert_eq!(connected_majority(&faults, masters), expected, "{faults:?}");
+        };
+        let cut = |links: &[(usize, usize)]| Impact {
+            cut: links.iter().copied().collect(),
+            ..Impact::default()
+        };
+        let to_third = [(0, 2), (1, 2)];
+        check(3, &[0, 1], Impact { closes_ports: true, ..cut(&to_third) }, &[0, 1]);
+        check(3, &[0, 1], cut(&to_third), &[]);
+        check(3, &[0, 2], cut(&to_third), &[0, 1]);
+        // The state of 0 crosses the bridge.
+        check(5, &[1, 2, 3, 4], cut(&[(0, 3), (0, 4), (1, 3), (1, 4)]), &[2]);
     }
 
     #[test]

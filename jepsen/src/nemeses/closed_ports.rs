@@ -45,6 +45,7 @@ impl Fault for ClosedPorts {
             Impact {
                 text: format!("ports of {} closed", names(&self.masters)),
                 cut,
+                closes_ports: true,
                 delays: true,
                 ..Impact::default()
             }

@@ -153,7 +153,10 @@ impl Damage {
         // Without its log, or without room for a new state, a master serves only after a repair.
         let needs_repair = self.part == Part::Log || !self.full.is_disjoint(&self.masters);
         let text = format!("kill {}", names(&self.masters));
-        let impact = Impact { needs_repair, ..Impact::down(text, self.masters.clone()) };
+        let mut impact = Impact { needs_repair, ..Impact::down(text, self.masters.clone()) };
+        if self.part == Part::State {
+            impact.stateless = self.masters.clone();
+        }
         let number = round.faults.begin("kill", impact, round.recorder.now());
         self.masters.iter().try_for_each(|index| round.cluster.kill(*index))?;
         self.flip_bits(round)?;
@@ -237,6 +240,16 @@ impl Fault for Damage {
 
     fn recovered<'a>(&'a self, round: &'a Round, limit: Duration) -> BoxFuture<'a, bool> {
         async move {
+            // A master that serves has a state, whatever its scrub finds later.
+            let mut absence = self.absence;
+            if self.part == Part::State
+                && let Some(number) = absence
+                && round.cluster.wait_voters(&self.masters, limit).await
+            {
+                round.faults.recover(number, round.recorder.now());
+                absence = None;
+            }
+
             let repaired = async {
                 for index in &self.masters {
                     let is_sound = await_scrubs(round, *index, false).await;
@@ -253,7 +266,7 @@ impl Fault for Damage {
                     self.check_ids(round),
                 )
                 .await;
-            if let Some(number) = self.absence.filter(|_| votes) {
+            if let Some(number) = absence.filter(|_| votes) {
                 round.faults.recover(number, round.recorder.now());
             }
             votes
