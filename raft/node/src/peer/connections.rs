@@ -150,7 +150,12 @@ impl Peers {
     /// A client of the member that listens at an address, on a connection of its own. `peer` is the
     /// member that is expected there, 0 when that is not known.
     pub(crate) fn client_at(&self, peer: u64, address: &str) -> io::Result<Client> {
-        self.channel(peer, address, Lane::Control, None).map(client_of)
+        self.channel_at(peer, address).map(client_of)
+    }
+
+    /// The connection of [`Self::client_at`].
+    pub(crate) fn channel_at(&self, peer: u64, address: &str) -> io::Result<PeerChannel> {
+        self.channel(peer, address, Lane::Control, None)
     }
 
     /// Notified when a connection to a peer that worked is gone.
@@ -161,13 +166,11 @@ impl Peers {
     /// The members to which one of the permanent connections is down. `prewarm.rs` keeps trying
     /// those to voters.
     pub(crate) fn unreached(&self) -> Vec<u64> {
-        let is_down =
-            |channel: &PeerChannel| matches!(channel, PeerChannel::Tls(tls) if tls.is_down());
         let channels = self.channels.lock();
         let down = channels
             .iter()
             .flatten()
-            .filter(|((_, lane), (_, channel))| *lane != Lane::Bulk && is_down(channel));
+            .filter(|((_, lane), (_, channel))| *lane != Lane::Bulk && channel.is_down());
         let mut members: Vec<u64> = down.map(|((peer, _), _)| *peer).collect();
         members.dedup();
         members
@@ -291,7 +294,7 @@ impl Peers {
     }
 }
 
-fn client_of(channel: PeerChannel) -> Client {
+pub(crate) fn client_of(channel: PeerChannel) -> Client {
     PeerClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)

@@ -12,6 +12,7 @@ use tonic::Status;
 use crate::peer::connections::{Lane, Peers};
 use crate::peer::headers::PROTOCOL_VERSION;
 use crate::peer::hello::{TIMEOUT, hello};
+use crate::peer::state_push::requested;
 
 /// The first and the longest interval between searches for one member. A member that has moved
 /// tells all members that it reaches, so later searches are only for members that reach nobody.
@@ -21,6 +22,13 @@ const SEARCH_AGAIN_MAX: Duration = Duration::from_secs(3);
 /// An address, and why the member is not reached there.
 pub(crate) type Failure = (String, String);
 
+/// Why a hello has failed.
+pub(crate) struct HelloError {
+    pub(crate) failure: Failure,
+    /// The state that the member asks for, if it has none.
+    pub(crate) invitation: Option<Box<pb::FetchStateRequest>>,
+}
+
 /// Says hello to a member on the connection of a lane, which opens that connection. Records the
 /// addresses that the member reports for others.
 pub(crate) async fn send_hello(
@@ -28,9 +36,9 @@ pub(crate) async fn send_hello(
     member: u64,
     hint: &str,
     lane: Lane,
-) -> Result<(), Failure> {
+) -> Result<(), HelloError> {
     let address = peers.addresses.address(member, hint);
-    let fail = |why: String| (address.clone(), why);
+    let fail = |why: String| HelloError { failure: (address.clone(), why), invitation: None };
     let mut client = peers.client(member, &address, lane).map_err(|e| fail(e.to_string()))?;
     let request = pb::HelloRequest {
         protocol: PROTOCOL_VERSION,
@@ -40,7 +48,11 @@ pub(crate) async fn send_hello(
         peer_address: peers.addresses.own().to_owned(),
     };
     let answer = match timeout(TIMEOUT, client.hello(request)).await {
-        Ok(answer) => answer.map_err(|status| fail(root_cause(&status)))?.into_inner(),
+        Ok(Ok(answer)) => answer.into_inner(),
+        Ok(Err(status)) => {
+            let invitation = requested(&status).map(Box::new);
+            return Err(HelloError { invitation, ..fail(root_cause(&status)) });
+        }
         Err(_) => return Err(fail("no answer".to_owned())),
     };
 

@@ -13,7 +13,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::peer::connections::{Lane, Peers};
-use crate::peer::discovery::{self, SearchTimer};
+use crate::peer::discovery::{self, HelloError, SearchTimer};
+use crate::peer::state_push::push;
+use crate::peer::state_transfer::StateSender;
 
 /// The lanes that a new leader and its followers need at once, beside [`Lane::Control`].
 const LANES: [Lane; 2] = [Lane::Replication, Lane::Forward];
@@ -23,7 +25,11 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Keeps connections to every voter open, for as long as this member runs. A broken one is opened
 /// again at once, and a voter that is not reached is searched at other addresses.
-pub(crate) async fn keep_connected(peers: Arc<Peers>, mut status: watch::Receiver<StoreStatus>) {
+pub(crate) async fn keep_connected(
+    peers: Arc<Peers>,
+    mut status: watch::Receiver<StoreStatus>,
+    states: StateSender,
+) {
     let mut known: Vec<Member> = Vec::new();
     // For each member: whether it votes, and the tasks for that role. Dropping them aborts them.
     let mut held: BTreeMap<u64, (bool, JoinSet<()>)> = BTreeMap::new();
@@ -37,12 +43,13 @@ pub(crate) async fn keep_connected(peers: Arc<Peers>, mut status: watch::Receive
             others.iter().any(|member| member.id == *id && member.voter == *voter)
         });
         for member in others {
-            held.entry(member.id).or_insert_with(|| (member.voter, spawn_tasks(&peers, member)));
+            held.entry(member.id)
+                .or_insert_with(|| (member.voter, spawn_tasks(&peers, member, &states)));
         }
     }
 }
 
-fn spawn_tasks(peers: &Arc<Peers>, member: &Member) -> JoinSet<()> {
+fn spawn_tasks(peers: &Arc<Peers>, member: &Member, states: &StateSender) -> JoinSet<()> {
     let id = member.id;
     let address = &member.peer_address;
     if !member.voter {
@@ -50,7 +57,7 @@ fn spawn_tasks(peers: &Arc<Peers>, member: &Member) -> JoinSet<()> {
     }
     let mut tasks: JoinSet<()> =
         LANES.into_iter().map(|lane| hold(peers.clone(), id, address.clone(), lane)).collect();
-    tasks.spawn(hold_control(peers.clone(), id, address.clone()));
+    tasks.spawn(hold_control(peers.clone(), id, address.clone(), states.clone()));
     tasks
 }
 
@@ -66,12 +73,13 @@ async fn hold(peers: Arc<Peers>, member: u64, hint: String, lane: Lane) {
 }
 
 /// Keeps the connection of the control lane open, which decides whether a member counts as reached.
-async fn hold_control(peers: Arc<Peers>, member: u64, hint: String) {
+/// A member that answers with an invitation gets this one's state.
+async fn hold_control(peers: Arc<Peers>, member: u64, hint: String, states: StateSender) {
     let disconnected = peers.disconnected(member, Lane::Control);
     let moved = peers.addresses.moved(member);
     let mut timer = SearchTimer::new();
     loop {
-        let Err(failure) = discovery::send_hello(&peers, member, &hint, Lane::Control).await else {
+        let Err(error) = discovery::send_hello(&peers, member, &hint, Lane::Control).await else {
             peers.addresses.set_reached(member, Ok(()));
             timer = SearchTimer::new();
             tokio::select! {
@@ -83,6 +91,12 @@ async fn hold_control(peers: Arc<Peers>, member: u64, hint: String) {
             continue;
         };
 
+        let HelloError { failure, invitation } = error;
+        if let Some(request) = invitation
+            && let Err(status) = push(&peers, &states, member, &failure.0, &request).await
+        {
+            tracing::debug!(member, "the state is not sent: {}", status.message());
+        }
         if timer.is_due() {
             match discovery::search(&peers, member).await {
                 Ok(()) => {

@@ -7,17 +7,17 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use futures::stream::BoxStream;
-use futures::{StreamExt, TryFutureExt};
 use raft_proto::peer as pb;
 use raft_state::Keyring;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{interval, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 
 use crate::environment::simulation::run_blocking;
-use crate::peer::connections::Peers;
+use crate::peer::connections::{Peers, client_of};
 use crate::peer::convert;
 use crate::peer::headers::MessageHeaders;
 use crate::peer::snapshot_transfer::{
@@ -43,6 +43,13 @@ pub(crate) struct Wanted {
     pub(crate) accepts_loss: bool,
 }
 
+impl Wanted {
+    pub(crate) fn request(self, headers: &MessageHeaders, to: u64) -> pb::FetchStateRequest {
+        let Self { entries_min, accepts_loss } = self;
+        pb::FetchStateRequest { header: headers.to(to), entries_min, accepts_loss }
+    }
+}
+
 /// Why a member has sent no state.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum FetchError {
@@ -53,6 +60,9 @@ pub(crate) enum FetchError {
     /// It is another member than this one thinks, or of the release before.
     #[error("{0}")]
     Refused(String),
+    /// No connection to it could be made.
+    #[error("{0}")]
+    Unreached(String),
     /// It may send one later.
     #[error("{0}")]
     Failed(String),
@@ -77,10 +87,16 @@ impl From<io::Error> for FetchError {
     }
 }
 
+/// A state that its sender still prepares.
+pub(crate) struct Incoming {
+    headers: MessageHeaders,
+    chunks: Box<Streaming<pb::SnapshotChunk>>,
+}
+
 /// A state whose files are about to come.
 pub(crate) struct Offer {
     meta: pb::SnapshotMeta,
-    chunks: Streaming<pb::SnapshotChunk>,
+    incoming: Incoming,
 }
 
 /// Asks a member for its state, on a connection of its own.
@@ -89,19 +105,42 @@ pub(crate) async fn request(
     id: u64,
     address: &str,
     wanted: Wanted,
-) -> Result<Offer, FetchError> {
-    let mut client = peers.client_at(id, &peers.addresses.address(id, address))?;
-    let Wanted { entries_min, accepts_loss } = wanted;
-    let request = pb::FetchStateRequest { header: peers.headers.to(id), entries_min, accepts_loss };
-    let mut chunks = unless_silent(client.fetch_state(request)).await?.into_inner();
-    while let Some(chunk) = unless_silent(chunks.message()).await? {
-        peers.headers.check(chunk.header.as_ref())?;
-        if let Some(meta) = chunk.meta {
-            check_file_names(&meta)?;
-            return Ok(Offer { meta, chunks });
+) -> Result<Incoming, FetchError> {
+    let channel = peers.channel_at(id, &peers.addresses.address(id, address))?;
+    let mut client = client_of(channel.clone());
+    match unless_silent(client.fetch_state(wanted.request(&peers.headers, id))).await {
+        Ok(answer) => {
+            Ok(Incoming { headers: peers.headers.clone(), chunks: Box::new(answer.into_inner()) })
         }
+        Err(status) if channel.is_down() => Err(FetchError::Unreached(status.message().to_owned())),
+        Err(status) => Err(status.into()),
     }
-    Err(FetchError::Failed("it could not make a sound checkpoint".to_owned()))
+}
+
+impl Incoming {
+    pub(crate) fn pushed(
+        headers: &MessageHeaders,
+        call: Request<Streaming<pb::SnapshotChunk>>,
+    ) -> Self {
+        Self { headers: headers.of_call(&call), chunks: Box::new(call.into_inner()) }
+    }
+
+    /// Waits until the sender has prepared the state.
+    pub(crate) async fn offer(mut self) -> Result<Offer, FetchError> {
+        while let Some(chunk) = self.next().await? {
+            if let Some(meta) = chunk.meta {
+                check_file_names(&meta)?;
+                return Ok(Offer { meta, incoming: self });
+            }
+        }
+        Err(FetchError::Failed("it could not make a sound checkpoint".to_owned()))
+    }
+
+    async fn next(&mut self) -> Result<Option<pb::SnapshotChunk>, Status> {
+        let Some(chunk) = unless_silent(self.chunks.message()).await? else { return Ok(None) };
+        self.headers.check(chunk.header.as_ref())?;
+        Ok(Some(chunk))
+    }
 }
 
 async fn unless_silent<T>(answer: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
@@ -114,16 +153,11 @@ impl Offer {
     }
 
     /// Receives the files into a new directory, and returns the position of their state.
-    pub(crate) async fn receive(
-        mut self,
-        headers: &MessageHeaders,
-        path: &Path,
-    ) -> Result<SnapshotMeta, FetchError> {
+    pub(crate) async fn receive(mut self, path: &Path) -> Result<SnapshotMeta, FetchError> {
         let partial = path.with_extension("partial");
         let directory = partial.clone();
         run_blocking(move || make_empty(&directory)).await?;
-        while let Some(chunk) = unless_silent(self.chunks.message()).await? {
-            headers.check(chunk.header.as_ref())?;
+        while let Some(chunk) = self.incoming.next().await? {
             store_chunk(&partial, &self.meta, chunk).await?;
         }
 
@@ -150,7 +184,7 @@ impl StateSender {
         &self,
         headers: &MessageHeaders,
         request: &pb::FetchStateRequest,
-    ) -> Result<StateStream, Status> {
+    ) -> Result<ReceiverStream<pb::SnapshotChunk>, Status> {
         if request.header.as_ref().is_some_and(|header| {
             header.cluster == headers.cluster && headers.removed_ids.contains(header.from)
         }) {
@@ -175,7 +209,7 @@ impl StateSender {
         tokio::spawn(
             sending.unwrap_or_else(move |error| tracing::warn!(to, "sending the state: {error}")),
         );
-        Ok(ReceiverStream::new(outgoing).map(Ok).boxed())
+        Ok(ReceiverStream::new(outgoing))
     }
 
     async fn stream(
@@ -184,7 +218,7 @@ impl StateSender {
         chunks: mpsc::Sender<pb::SnapshotChunk>,
     ) -> io::Result<()> {
         let generation = self.files.health.readable_generation();
-        let mut prepared = pin!(self.prepare());
+        let mut prepared = pin!(self.prepare(&chunks));
         let mut ticks = interval(WAIT_EVERY);
         let prepared = loop {
             tokio::select! {
@@ -205,13 +239,19 @@ impl StateSender {
             }
         })?;
         let held = vec![0; meta.files.len()];
-        read_files(checkpoint, meta, held, template, chunks).await
+        read_files(checkpoint, meta, held, template, chunks.clone()).await
     }
 
     /// Makes a checkpoint, and checks all of it. If it is damaged, this member must learn so: the
     /// asker may need what a salvage leaves of it.
-    async fn prepare(&self) -> io::Result<(Checkpoint, pb::SnapshotMeta)> {
+    async fn prepare(
+        &self,
+        chunks: &mpsc::Sender<pb::SnapshotChunk>,
+    ) -> io::Result<(Checkpoint, pb::SnapshotMeta)> {
         let built = self.files.checkpoints.build().await?;
+        if chunks.is_closed() {
+            return Err(io::Error::other("the member that asked has gone"));
+        }
         let checkpoint = built.snapshot;
         drop(checkpoint.verify_checkpoint(self.files.storage.clone(), self.keyring.clone()).await?);
         let files = cached_list(&checkpoint).await?;

@@ -14,6 +14,7 @@ use crate::environment::simulation::run_blocking;
 use crate::node::metrics::increment;
 use crate::peer::connections::Peers;
 use crate::peer::snapshot_transfer::make_empty;
+use crate::peer::state_push::PushInbox;
 use crate::peer::state_transfer::Wanted;
 use crate::raft::types::{LogId, position};
 use crate::repair::rebuild::{ASIDE, OpenError};
@@ -37,6 +38,7 @@ pub(crate) async fn regain(
     shared: &SharedParts,
     stateless: Stateless,
     peers: &Peers,
+    inbox: PushInbox,
 ) -> Result<(), OpenError> {
     tracing::error!("this member's disk is damaged: {}", stateless.why);
     increment(&shared.metrics.state_damage_found);
@@ -48,7 +50,7 @@ pub(crate) async fn regain(
         .learn(stateless.membership.nodes().map(|(id, address)| (*id, &*address.name)));
 
     let regain = Regain { config, shared, stateless, workspace: Workspace::of(config) };
-    let source = regain.run(peers).await;
+    let source = regain.run(peers, inbox).await;
     regain.workspace.clear().await?;
     let source = source?;
     tracing::warn!("the state is repaired, from {source}");
@@ -66,7 +68,7 @@ struct Regain<'a> {
 
 impl Regain<'_> {
     /// Returns the source of the new state.
-    async fn run(&self, peers: &Peers) -> Result<&'static str, OpenError> {
+    async fn run(&self, peers: &Peers, mut inbox: PushInbox) -> Result<&'static str, OpenError> {
         let Stateless { why, membership, entries_min, .. } = &self.stateless;
         if *entries_min == 0 {
             self.use_empty_state().await?;
@@ -86,7 +88,8 @@ impl Regain<'_> {
         let mut own_obstacle = String::new();
         let mut reminded: Option<Instant> = None;
         loop {
-            let answers = match search(peers, membership, wanted, &self.workspace).await {
+            let found = search(peers, membership, wanted, &self.workspace, Some(&mut inbox)).await;
+            let answers = match found {
                 Ok(fetched) => {
                     match self.use_checkpoint(fetched.last_log_id).await {
                         Ok(()) => return Ok("another member"),

@@ -33,6 +33,7 @@ use crate::peer::network::{PeerNetworkFactory, SentSnapshotCheck};
 use crate::peer::service::grpc::PeerService;
 use crate::peer::service::listener::{PeerListener, ServerCertificate};
 use crate::peer::snapshot_transfer::SnapshotReceiver;
+use crate::peer::state_push::{self, PushInbox, PushPort};
 use crate::raft::Raft;
 use crate::raft::types::{NodeId, StoredMembership};
 use crate::repair::damage;
@@ -145,13 +146,19 @@ async fn start(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResou
     let identity =
         opened.as_ref().map_or_else(|stateless| &stateless.identity, Directory::identity);
     let cluster = identity.cluster.clone();
-    let port = PeerPort::serve(listener, &config, &cluster);
+    let (pushes, inbox) = state_push::channel();
+    let port = PeerPort::serve(listener, &config, &cluster, pushes);
     let levels = Arc::new(FeatureLevels::new(config.level));
     let connector = Connector { config: &config, shared: &shared, cluster, timeouts, levels };
     let connect = |id, membership| connector.connect(id, membership);
     let directory = match opened {
-        Ok(directory) => directory,
-        Err(stateless) => Box::pin(connector.reopen(*stateless)).await.map_err(open_error)?,
+        Ok(directory) => {
+            drop(inbox);
+            directory
+        }
+        Err(stateless) => {
+            Box::pin(connector.reopen(*stateless, inbox)).await.map_err(open_error)?
+        }
     };
     let gate = port.service.gate.clone();
     let identified = Box::pin(identify(&config, &shared, directory, gate, connect)).await;
@@ -201,12 +208,18 @@ struct PeerPort {
 }
 
 impl PeerPort {
-    fn serve(listener: PeerListener, config: &Arc<NodeConfig>, cluster: &str) -> Self {
+    fn serve(
+        listener: PeerListener,
+        config: &Arc<NodeConfig>,
+        cluster: &str,
+        pushes: PushPort,
+    ) -> Self {
         let (closing, closed) = watch::channel(false);
         let service = PeerService {
             cluster: cluster.to_owned(),
             config: config.clone(),
             gate: Arc::default(),
+            pushes,
             handlers: Arc::default(),
         };
         listener.serve(service.clone(), closed);
@@ -226,10 +239,10 @@ struct Connector<'a> {
 
 impl Connector<'_> {
     /// Regains a state, and opens the data directory with it; or else fences the directory.
-    async fn reopen(&self, stateless: Stateless) -> Result<Directory, OpenError> {
+    async fn reopen(&self, stateless: Stateless, inbox: PushInbox) -> Result<Directory, OpenError> {
         let Self { config, shared, .. } = self;
         let peers = self.connect(stateless.identity.member, stateless.membership.clone());
-        let regained = regain(config, shared, stateless, &peers).await;
+        let regained = regain(config, shared, stateless, &peers, inbox).await;
         peers.close();
         match regained {
             Ok(()) => Directory::open(config, shared).await,

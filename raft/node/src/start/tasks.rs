@@ -105,6 +105,11 @@ pub(super) fn start(
 
     // The peers' side.
     let voter = Arc::new(Voter::new(context.clone(), notify_timer));
+    let states = StateSender {
+        files: core.repaired.files.clone(),
+        applied: context.applied.clone(),
+        keyring: context.config.keyring.clone(),
+    };
     let handlers = PeerHandlers {
         append: AppendContext {
             member: context.clone(),
@@ -119,11 +124,7 @@ pub(super) fn start(
         votes: confirmer.votes.clone(),
         leases: leases.clone(),
         snapshots: core.snapshot_receiver,
-        states: StateSender {
-            files: core.repaired.files.clone(),
-            applied: context.applied.clone(),
-            keyring: context.config.keyring.clone(),
-        },
+        states: states.clone(),
         admin: node.admin.clone(),
         responder: responder.clone(),
         is_first_member: context.config.is_first_member(context.id()),
@@ -158,7 +159,7 @@ pub(super) fn start(
     StateRepair::start(&context, core.repaired, store.clone());
     tokio::spawn(confirmer.run(pending_reads));
     election::start(&context, voter, timer_events, broken_streams);
-    peer::start(&context.peers, &context.status);
+    peer::start(&context.peers, &context.status, states);
     members::start(&context, &node.admin, founders);
     leases::start(&context, store, node.boot_id(), read_index, &leases, lease_requests);
     node

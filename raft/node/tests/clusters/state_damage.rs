@@ -252,6 +252,30 @@ async fn members_that_start_with_damage_regain_their_states_without_a_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_only_sound_state_is_pushed_from_behind_a_closed_port() {
+    for sound_one_leads in [true, false] {
+        let mut filled = Filled::start(3, Log::Purged, false).await;
+        filled.cluster.settle().await;
+        let leader = filled.cluster.leader().await;
+        let sound = if sound_one_leads { leader } else { leader % 3 + 1 };
+        let damaged: Vec<u64> = (1..=3).filter(|slot| *slot != sound).collect();
+        for (slot, name) in damaged.iter().zip(LIVE) {
+            filled.cluster.kill(*slot).await;
+            filled.cluster.faults.block(*slot, sound);
+            filled.flip(*slot, name);
+        }
+
+        filled.start_together(&damaged).await;
+        for slot in damaged {
+            assert_eq!(filled.read_old(slot).await.expect("the old value"), value(SUPERSEDED));
+            let name = filled.cluster.create_one(slot).await;
+            assert!(sees(filled.cluster.node(slot), &name).await);
+            assert_eq!(filled.cluster.node(slot).id(), slot);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_regains_a_state_that_is_ahead_of_its_log() {
     let mut filled = Filled::start(3, Log::Purged, false).await;
     filled.cluster.kill(3).await;

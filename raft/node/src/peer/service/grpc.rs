@@ -1,5 +1,5 @@
 //! The gRPC service of the peer protocol. It is open before this member knows its id. Until it is
-//! active it answers hello alone.
+//! active it answers hello alone, and takes a state that it has asked for.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,6 +15,7 @@ use crate::peer::identity::PeerIdentity;
 use crate::peer::service::append::AppendStream;
 use crate::peer::service::forward::ForwardStream;
 use crate::peer::service::handlers::{PeerHandlers, ReadIndexStream};
+use crate::peer::state_push::PushPort;
 use crate::peer::state_transfer::StateStream;
 
 /// Serves the peer protocol.
@@ -23,6 +24,7 @@ pub(crate) struct PeerService {
     pub(crate) cluster: String,
     pub(crate) config: Arc<NodeConfig>,
     pub(crate) gate: Arc<Gate>,
+    pub(crate) pushes: PushPort,
     /// Set once this member runs.
     pub(crate) handlers: Arc<OnceLock<PeerHandlers>>,
 }
@@ -43,6 +45,9 @@ impl PeerService {
     }
 
     fn hello_before_raft(&self, request: &pb::HelloRequest) -> Result<pb::HelloResponse, Status> {
+        if let Some(invitation) = self.pushes.invitation(request.from) {
+            return Err(invitation);
+        }
         let answer = match self.gate.reply().ok_or_else(not_started)? {
             Reply::Empty(birth) => {
                 pb::HelloResponse { birth: birth.get(), ..pb::HelloResponse::default() }
@@ -119,6 +124,14 @@ impl Peer for PeerService {
         request: Request<pb::FetchStateRequest>,
     ) -> Result<Response<StateStream>, Status> {
         self.handlers.get().ok_or_else(not_started)?.fetch_state(&request)
+    }
+
+    async fn push_state(
+        &self,
+        request: Request<Streaming<pb::SnapshotChunk>>,
+    ) -> Result<Response<pb::PushStateResponse>, Status> {
+        self.pushes.receive(request).await?;
+        Ok(Response::new(pb::PushStateResponse {}))
     }
 
     async fn forward(

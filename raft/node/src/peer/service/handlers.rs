@@ -165,7 +165,8 @@ impl PeerHandlers {
         &self,
         request: &Request<pb::FetchStateRequest>,
     ) -> Result<Response<StateStream>, Status> {
-        self.states.send(&self.headers().of_call(request), request.get_ref()).map(Response::new)
+        let chunks = self.states.send(&self.headers().of_call(request), request.get_ref())?;
+        Ok(Response::new(chunks.map(Ok).boxed()))
     }
 
     pub(crate) async fn forward(

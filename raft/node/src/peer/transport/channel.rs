@@ -18,6 +18,13 @@ pub(crate) enum PeerChannel {
     Environment(Arc<dyn Environment>, String, usize),
 }
 
+impl PeerChannel {
+    /// Whether the latest attempt to connect is under way or has failed.
+    pub(crate) fn is_down(&self) -> bool {
+        matches!(self, Self::Tls(channel) if channel.is_down())
+    }
+}
+
 impl Service<PeerRequest> for PeerChannel {
     type Response = PeerResponse;
     type Error = tonic::codegen::StdError;
