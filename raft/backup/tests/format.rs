@@ -11,7 +11,7 @@ use raft_state::store::Store;
 use raft_state::txn::{Op, Put};
 use raft_state::{
     Action, Command, Expect, Keyring, Lineage, LineageRecord, MetadataRecord, ObjectCommand,
-    Payload, Snapshot, State, Txn,
+    Payload, Snapshot, State, Transaction, Txn,
 };
 use tests_solo::{Solo, TestKeyring};
 
@@ -314,6 +314,32 @@ async fn overlapping_segments_replay_to_every_revision_and_time() {
         }
     }
     assert!(replay(&states[1], &segments[1..], u64::MAX).is_err(), "a gap");
+}
+
+#[tokio::test]
+async fn a_restore_point_within_a_transaction_moves_to_before_it() {
+    let store: Arc<dyn Store> = Solo::new();
+    let object = |name: &str, action| {
+        let key = format!("/registry/core/pods/n/{name}").into();
+        ObjectCommand { key, epoch: None, expect: Expect::Any, action }
+    };
+    let json = Bytes::from(r#"{"metadata":{"name":"a"}}"#);
+    let put =
+        |name| object(name, Action::Put(Payload::Object { json: json.clone(), splice_at: 13 }));
+    let mut states = vec![store.snapshot()];
+    for objects in [vec![put("a"), put("b")], vec![object("a", Action::Delete), put("c"), put("d")]]
+    {
+        let command = Command::Transaction(Box::new(Transaction { objects, ..Default::default() }));
+        store.propose(vec![command], Instant::now()).await.unwrap();
+        states.push(store.snapshot());
+    }
+
+    let segments = [segment(&*store, &states[0], &states[2]).await];
+    for (revision, state) in [(2, 0), (3, 1), (4, 1), (5, 1), (6, 2)] {
+        let found = replay(&states[0], &segments, revision).unwrap();
+        assert_eq!(found.versions, read(&file(&states[state])).unwrap().versions, "{revision}");
+        assert_eq!(found.scalars.revision, states[state].revision());
+    }
 }
 
 #[tokio::test]

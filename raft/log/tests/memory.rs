@@ -10,8 +10,9 @@ use raft_log::{LastApplied, StateStore};
 use raft_state::store::PastRead;
 use raft_state::txn::{Delete, Op, OpResponses, Put, RangeRead, Sort};
 use raft_state::{
-    ApplyResult, ClusterSetting, Command, CommandId, History, KeyRange, Outcome, Refusal,
-    RevisionKey, SequencedCommand, State, StateDelta, Txn, WatchCache,
+    Action, ApplyResult, ClusterSetting, Command, CommandId, Expect, History, KeyRange,
+    ObjectCommand, Outcome, Payload, Refusal, RevisionKey, SequencedCommand, State, StateDelta,
+    Transaction, Txn, WatchCache,
 };
 use tests_solo::TestKeyring;
 
@@ -181,6 +182,36 @@ async fn a_watch_takes_a_large_revision_in_parts() {
             assert!(expected.peek().is_none_or(|(revision, ..)| *revision > progress), "{prefix}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_watch_from_disk_pauses_at_the_end_of_each_large_transaction() {
+    let root = tempfile::tempdir().unwrap();
+    let mut member = Member::open(root.path());
+    let mut ends = Vec::new();
+    for number in 0..4 {
+        let object = |part| {
+            let json = format!(r#"{{"metadata":{{"name":"{}"}}}}"#, "x".repeat(400_000)).into();
+            let action = Action::Put(Payload::Object { json, splice_at: 13 });
+            let key = format!("/registry/a/b/{number}-{part}").into();
+            ObjectCommand { key, epoch: None, expect: Expect::Absent, action }
+        };
+        let objects = (0..7).map(object).collect();
+        member.run(Command::Transaction(Box::new(Transaction { objects, ..Default::default() })));
+        ends.push(member.state.snapshot().revision());
+    }
+
+    let member = member.restart(root.path());
+    let mut cursor = member.cache.watch(b"/registry/a/b/", 1).unwrap();
+    let mut pauses = Vec::new();
+    while pauses.last() != ends.last() {
+        let batch = cursor.next(100).await.unwrap();
+        assert!(batch.events.len() < 7, "a batch is a copy");
+        if !batch.is_within_transaction {
+            pauses.push(batch.progress);
+        }
+    }
+    assert_eq!(pauses, ends);
 }
 
 #[tokio::test]

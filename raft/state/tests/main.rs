@@ -2,6 +2,7 @@
 
 mod model;
 mod object_history;
+mod transaction;
 mod txn;
 mod watch_cache;
 mod watch_model;

@@ -74,6 +74,8 @@ mod snapshot;
 mod tokens;
 #[path = "operations/traces.rs"]
 mod traces;
+#[path = "store/transactions.rs"]
+mod transactions;
 #[path = "operations/trust.rs"]
 mod trust;
 #[path = "operations/upgrade.rs"]

@@ -46,7 +46,7 @@ spec:
     schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
 ";
 
-async fn establish(server: Server) -> Server {
+pub async fn establish(server: Server) -> Server {
     let crd = server
         .send(Method::POST, CRDS, &[("content-type", "application/yaml")], DEFINITION)
         .await

@@ -21,6 +21,7 @@ mod refusals;
 mod request_ids;
 mod server;
 mod sockets;
+mod transactions;
 mod warnings;
 mod watches;
 mod writes;

@@ -15,6 +15,10 @@ use tests_e2e::client::NeverSent;
 use tests_e2e::cluster::Cluster;
 use tests_e2e::{Client, Reply};
 
+use crate::transactions::{
+    connect, connect_when_ready, create, put, transact, transaction, with_id,
+};
+
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const WRITERS: usize = 4;
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -295,14 +299,25 @@ async fn rolling_upgrade_and_downgrade_fail_no_request() -> Result<()> {
     rollout.upgrade().await?;
     cluster.local(&["renew"])?;
     rollout.load.wait_for_writes(50).await?;
+    let before_transaction = revision(&cluster).await?;
+    let writes = || with_id("once", transaction([create("t1", 1), create("t2", 1), put("/t")]));
+    let transacted = transact(&connect_when_ready(&cluster, 0).await?, writes()).await?;
     let before_downgrade = revision(&cluster).await?;
 
     // The cluster's level goes down first, so that no newer formats are written. The master that
     // holds it down is replaced last.
     rollout.replace("m3", &Build::at_previous_level(), PREVIOUS_LEVEL).await?;
+    let refusal = transact(&connect(&cluster, 2).await?, transaction([put("/t")])).await;
+    ensure!(refusal.is_err_and(|refusal| refusal.message().contains("need feature level 13")));
     for name in ["m1", "m2", "m3"] {
         rollout.replace(name, &previous, PREVIOUS_LEVEL).await?;
     }
+    // The release before reads the versions of a transaction from disk like any others.
+    let watch = format!(
+        "{CONFIG_MAPS}?watch&resourceVersion={before_transaction}&timeoutSeconds=2&labelSelector=app=a"
+    );
+    let events = cluster.client(0).await?.get(&watch).await?.body;
+    ensure!(String::from_utf8_lossy(&events).matches("ADDED").count() == 2, "{events:?}");
     // A master that is rebuilt gets none of the newer entries.
     cluster.local(&["stop", "m2"])?;
     std::fs::remove_dir_all(cluster.dir().join("m2/data"))?;
@@ -311,6 +326,7 @@ async fn rolling_upgrade_and_downgrade_fail_no_request() -> Result<()> {
 
     rollout.upgrade().await?;
     let counts = rollout.load.end().await?;
+    ensure!(transact(&connect_when_ready(&cluster, 1).await?, writes()).await? == transacted);
     let begins = wait_for_history(&cluster).await?;
     ensure!(begins == history_begins, "the history began at {history_begins}, now at {begins}");
     for revision in [before_upgrade, before_downgrade, while_downgraded] {

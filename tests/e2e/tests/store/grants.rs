@@ -1,10 +1,11 @@
-//! Grants of keys: random rules, users and calls of `Store`, beside a model that judges key by key.
+//! Grants of keys: random rules, users and calls with keys, beside a model that judges key by key.
 //! Also the end of a grantee's watches, and its part of the memory budget.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use api_client::v1::objects_client::ObjectsClient;
 use api_client::v1::store_client::StoreClient;
 use api_client::{Config, Error, Freshness, v1};
 use rand::rngs::StdRng;
@@ -14,6 +15,8 @@ use serde_json::{Value, json};
 use tests_e2e::{Client, Cluster};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request, Status};
+
+use crate::transactions;
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const READ: &str = "read-keys";
@@ -149,12 +152,38 @@ fn random_txn(rng: &mut StdRng, leases: &[i64], depth: u8) -> v1::TxnRequest {
     txn
 }
 
-/// A client without credentials or retries.
-async fn bare_store(cluster: &Cluster) -> Result<StoreClient<Channel>> {
+/// A transaction with one write of keys, and the model's verdict. The users have no right on
+/// objects.
+fn random_transaction(
+    rng: &mut StdRng,
+    model: &Model<'_>,
+    leases: &[i64],
+) -> (v1::TransactRequest, bool) {
+    use v1::write::Write;
+    let (txn, write) = loop {
+        let txn = random_txn(rng, leases, 0);
+        match txn.then.first().and_then(|op| op.op.clone()) {
+            Some(v1::op::Op::Put(put)) => break (txn, Write::Put(put)),
+            Some(v1::op::Op::Delete(delete)) => break (txn, Write::DeleteKeys(delete)),
+            _ => {}
+        }
+    };
+    let is_allowed = model.allows_txn(&txn);
+    let mut request =
+        v1::TransactRequest { compares: txn.compares, ..transactions::transaction([write]) };
+    if rng.random_bool(0.2) {
+        let expect = Some(v1::object_condition::Expect::Absent(true));
+        request.conditions.push(v1::ObjectCondition { target: transactions::map("a"), expect });
+        return (request, false);
+    }
+    (request, is_allowed)
+}
+
+/// A connection without credentials or retries.
+async fn bare_channel(cluster: &Cluster) -> Result<Channel> {
     let ca = Certificate::from_pem(std::fs::read(cluster.dir().join("ca.crt"))?);
     let endpoint = Endpoint::from_shared(format!("https://{}", cluster.api(0)))?;
-    let channel = endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca))?.connect().await?;
-    Ok(StoreClient::new(channel))
+    Ok(endpoint.tls_config(ClientTlsConfig::new().ca_certificate(ca))?.connect().await?)
 }
 
 fn with_token<T>(token: &str, message: T) -> Request<T> {
@@ -167,25 +196,33 @@ fn with_token<T>(token: &str, message: T) -> Request<T> {
 /// Makes a random call. Returns its method, the model's verdict, and the answer.
 async fn random_call(
     rng: &mut StdRng,
-    store: &mut StoreClient<Channel>,
+    channel: &Channel,
     token: &str,
     model: &Model<'_>,
     leases: &[i64],
 ) -> (&'static str, bool, Result<(), Status>) {
     let lease = v1::LeaseRef { id: pick(rng, &leases[1..]) };
-    match rng.random_range(0..14) {
+    let mut store = StoreClient::new(channel.clone());
+    match rng.random_range(0..18) {
         0 => {
             let key = pick(rng, &KEYS);
             let get = v1::GetRequest { key: key.into(), ..Default::default() };
             ("Get", model.allows_key(READ, key), store.get(with_token(token, get)).await.map(drop))
         }
         1 | 2 => {
-            let list = v1::ListRequest { keys: random_range(rng, 4), ..Default::default() };
+            let mut list = v1::ListRequest { keys: random_range(rng, 4), ..Default::default() };
+            if let Some(v1::KeyRange { end: Some(v1::key_range::End::Prefix(_)), .. }) = list.keys {
+                list.separator = pick(rng, &["", "/"]).into();
+            }
             let is_allowed = model.allows_range(READ, list.keys.as_ref());
             ("List", is_allowed, store.list(with_token(token, list)).await.map(drop))
         }
         3 => {
-            let watch = v1::WatchRequest { keys: random_range(rng, 2), ..Default::default() };
+            let watch = v1::WatchRequest {
+                keys: random_range(rng, 2),
+                initial: rng.random(),
+                ..Default::default()
+            };
             let is_allowed = model.allows_range(READ, watch.keys.as_ref());
             ("Watch", is_allowed, store.watch(with_token(token, watch)).await.map(drop))
         }
@@ -204,6 +241,18 @@ async fn random_call(
         7 => {
             let answer = store.revoke_lease(with_token(token, lease)).await.map(drop);
             ("RevokeLease", model.allows_lease(WRITE, lease.id), answer)
+        }
+        8..=11 => {
+            let (request, is_allowed) = random_transaction(rng, model, leases);
+            let mut objects = ObjectsClient::new(channel.clone());
+            ("Transact", is_allowed, objects.transact(with_token(token, request)).await.map(drop))
+        }
+        12 => {
+            // No grant of keys reaches an object.
+            let watch =
+                v1::WatchBatchesRequest { target: transactions::map(""), ..Default::default() };
+            let mut objects = ObjectsClient::new(channel.clone());
+            ("WatchBatches", false, objects.watch_batches(with_token(token, watch)).await.map(drop))
         }
         _ => {
             let txn = random_txn(rng, leases, 2);
@@ -227,7 +276,8 @@ async fn random_calls_are_refused_as_the_model_says() -> Result<()> {
     let rest = cluster.client(0).await?;
     let admin = Config::from_kubeconfig(&cluster.dir().join("kubeconfig"))?.connect()?;
     let tokens = [create_user(&rest, USERS[0]).await?, create_user(&rest, USERS[1]).await?];
-    let mut store = bare_store(&cluster).await?;
+    transactions::connect_when_ready(&cluster, 0).await?;
+    let channel = bare_channel(&cluster).await?;
 
     let mut outcomes = BTreeSet::new();
     for seed in 0..SEEDS {
@@ -256,7 +306,7 @@ async fn random_calls_are_refused_as_the_model_says() -> Result<()> {
                 before.iter().map(|it| (String::from_utf8_lossy(&it.key).into(), it.lease));
             let model = Model { rules: &rules[user], leases: &attached.collect() };
             let (method, is_allowed, answer) =
-                random_call(&mut rng, &mut store, &tokens[user], &model, &leases).await;
+                random_call(&mut rng, &channel, &tokens[user], &model, &leases).await;
 
             let at = format!("seed {seed}, step {step}: {method} by {:?}: {answer:?}", rules[user]);
             match answer.as_ref().map_err(Status::code) {
@@ -278,7 +328,11 @@ async fn random_calls_are_refused_as_the_model_says() -> Result<()> {
             before = after;
         }
     }
-    assert_eq!(outcomes.len(), 2 * 8, "each method was allowed and refused: {outcomes:?}");
+    assert_eq!(
+        outcomes.len(),
+        2 * 9 + 1,
+        "each method with keys was allowed and refused: {outcomes:?}"
+    );
     Ok(())
 }
 
@@ -411,7 +465,7 @@ async fn a_grantee_that_fills_the_store_in_a_burst_is_refused_alone() -> Result<
     let shop = grantee(&cluster, "shop", "/shop/*").await?;
 
     // Twice the budget, all at once.
-    let store = bare_store(&cluster).await?;
+    let store = StoreClient::new(bare_channel(&cluster).await?);
     let token = std::fs::read_to_string(cluster.dir().join("queue/token"))?;
     let puts = (0..160).map(|number| {
         let key = format!("/queue/{number}").into();
@@ -429,6 +483,13 @@ async fn a_grantee_that_fills_the_store_in_a_burst_is_refused_alone() -> Result<
         assert_eq!(refusal.code(), Code::ResourceExhausted, "{refusal}");
         assert!(refusal.message().contains(r#"cannot grow "/queue/*""#), "{refusal}");
     }
+
+    transactions::connect_when_ready(&cluster, 0).await?;
+    let put = v1::PutOp { key: "/queue/last".into(), value: vec![0; 100_000].into(), lease: 0 };
+    let request = with_token(&token, transactions::transaction([v1::write::Write::Put(put)]));
+    let refusal =
+        transactions::transact(&bare_channel(&cluster).await?, request).await.unwrap_err();
+    assert!(refusal.message().contains(r#"cannot grow "/queue/*""#), "{refusal}");
 
     shop.put("/shop/a", vec![0; 100_000]).await?;
     let map = json!({"metadata": {"name": "a"}, "data": {"a": "x".repeat(100_000)}});

@@ -1,7 +1,7 @@
 //! Access control: authentication, authorization, audit and flow control.
 
 mod admission_settings;
-mod audit;
+pub mod audit;
 mod authentication;
 mod authorizers;
 mod claim_status;
