@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import images
-from cluster import BINARY, wait_for
+from cluster import BINARY, LAN, wait_for
 from installation import REGISTRIES
 from node_api import IDLE, container
 from packages import run
@@ -94,6 +94,25 @@ def write_history(cluster: RecordedCluster) -> dict[str, Any]:
     return dict(created)
 
 
+def field(number: int, content: bytes) -> bytes:
+    """A short field of a protobuf message."""
+    assert len(content) < 128
+    return bytes([number << 3 | 2, len(content)]) + content
+
+
+def write_transaction(cluster: RecordedCluster) -> None:
+    """Creates two ConfigMaps by `Objects.Transact`, with a request id."""
+    target = field(1, b"v1") + field(2, b"configmaps") + field(3, b"default")
+    names = ("transacted-1", "transacted-2")
+    creates = [field(1, target) + field(2, json.dumps({"metadata": {"name": name}}).encode()) for name in names]
+    message = b"".join(field(3, field(1, request)) for request in creates)
+    (cluster.folder / "transaction").write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
+    cluster.in_folder("curl -sS -o /dev/null --cacert admin/ca.crt --cert admin/admin.crt --key admin/admin.key --data-binary @transaction"
+                      f" -H content-type:application/grpc -H idempotency-key:transaction https://{LAN}:6443/trireme.v1.Objects/Transact")
+    for name in names:
+        cluster.call("GET", f"{CORE}/configmaps/{name}")
+
+
 def wait_for_continuous_backup(cluster: RecordedCluster, revision: int) -> None:
     def is_backed_up() -> bool:
         last_revisions = [int(path.name.rsplit("-", 3)[1]) for path in cluster.folder.glob(f"{BACKUPS}/continuous/changes/*.changes")]
@@ -117,6 +136,7 @@ def record_masters(archive: Path) -> None:
         write_objects(cluster)
         credentials = write_credentials(cluster)
         deleted = write_history(cluster)
+        write_transaction(cluster)
         lease = cluster.etcdctl(f"lease grant {CENTURY_S}").split()[1]
         cluster.etcdctl(f"put leased log --lease={lease}")
         # Large enough that its log entry is compressed, and with a request id.
