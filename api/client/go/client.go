@@ -1,5 +1,5 @@
 // Package client is a client of trireme.v1. It fails over between masters, applies each write once, resumes watches,
-// and holds locks. A call takes its timeout and its request id from its context, and a watch ends with its context.
+// keeps mirrors, and holds locks. A call takes its timeout and its request id from its context, and a watch ends with its context.
 package client
 
 //go:generate ./generate.sh
@@ -133,6 +133,14 @@ func (c *Client) prepare(ctx context.Context) (context.Context, *connection, err
 	return ctx, conn, err
 }
 
+// leaveMaster moves to the next master.
+func (c *Client) leaveMaster(reason error) {
+	if conn, err := c.failover.use(); err == nil {
+		c.failover.failOver(conn, reason)
+		c.failover.release(conn)
+	}
+}
+
 // renewIdentity leaves a connection whose certificate may have expired, so that the files are read again. It reports whether it did.
 func (c *Client) renewIdentity(conn *connection, err error) bool {
 	mayBeRenewed := status.Code(err) == codes.Unauthenticated && c.config.pemFiles[string(c.config.Certificate)] != ""
@@ -152,10 +160,12 @@ func hasEnded(ctx context.Context) bool {
 
 func pauseLength() time.Duration { return rand.N(pauseMax) }
 
-func pause(ctx context.Context) {
+func pause(ctx context.Context) { sleep(ctx, pauseLength()) }
+
+func sleep(ctx context.Context, length time.Duration) {
 	select {
 	case <-ctx.Done():
-	case <-time.After(pauseLength()):
+	case <-time.After(length):
 	}
 }
 
@@ -183,16 +193,31 @@ func read[Response any](ctx context.Context, c *Client, method string, request p
 }
 
 func write[Response any](ctx context.Context, c *Client, method string, request proto.Message) (*Response, error) {
+	in, err := newWrite(ctx, method, request)
+	if err != nil {
+		return nil, err
+	}
+	return call[Response](ctx, c, in)
+}
+
+func newWrite(ctx context.Context, method string, request proto.Message) (*invocation, error) {
 	id, _ := ctx.Value(requestIDKey{}).(string)
 	if strings.ContainsFunc(id, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return nil, status.Error(codes.InvalidArgument, "a request id must be printable ASCII")
 	}
-	return call[Response](ctx, c, &invocation{
-		method: method, request: request, id: cmp.Or(id, randomID()), mayBeResend: id != "",
-	})
+	return &invocation{method: method, request: request, id: cmp.Or(id, randomID()), mayBeResend: id != ""}, nil
 }
 
 func call[Response any](ctx context.Context, c *Client, in *invocation) (*Response, error) {
+	in.newResponse = func() any { return new(Response) }
+	response, err := c.invoke(ctx, in)
+	if err != nil {
+		return nil, err
+	}
+	return response.(*Response), nil
+}
+
+func (c *Client) invoke(ctx context.Context, in *invocation) (any, error) {
 	if hasEnded(ctx) {
 		if in.mayBeResend {
 			return nil, &OutcomeUnknownError{RequestID: in.id, Err: contextError(ctx, nil)}
@@ -200,10 +225,9 @@ func call[Response any](ctx context.Context, c *Client, in *invocation) (*Respon
 		return nil, contextError(ctx, nil)
 	}
 	in.client = c
-	in.newResponse = func() any { return new(Response) }
 	switch response, err := in.run(ctx); {
 	case err == nil:
-		return response.(*Response), nil
+		return response, nil
 	case in.mayBeApplied || in.mayBeResend:
 		return nil, &OutcomeUnknownError{RequestID: in.id, Err: err}
 	case in.wasSent || err == ErrClosed || errors.Is(err, context.Canceled):

@@ -53,7 +53,7 @@ func (c *Client) followOldest(ctx context.Context, prefix string, report func(*p
 	if err != nil || !report(oldest(candidates)) {
 		return err
 	}
-	return c.watchRevisions(ctx, withPrefix(prefix), revision, func(events []*pb.Event) bool {
+	return c.watchRevisions(ctx, Prefix(prefix), revision, func(events []*pb.Event) bool {
 		for _, event := range events {
 			candidates = slices.DeleteFunc(candidates, func(entry *pb.Entry) bool { return bytes.Equal(entry.Key, event.Entry.GetKey()) })
 			if event.Kind == pb.Event_PUT {

@@ -173,7 +173,8 @@ func (in *invocation) plan() (isDue bool, changed <-chan struct{}) {
 	}
 	// The second master decides whether the write of an object may be repeated.
 	isUnchecked := in.id != "" && strings.HasPrefix(in.method, "Objects/") && !f.current.checksRepetitions.Load()
-	if in.isHeld || isUnchecked {
+	isAdministration := in.id != "" && !strings.HasPrefix(in.method, "Objects/") && !strings.HasPrefix(in.method, "Store/")
+	if in.isHeld || isUnchecked || isAdministration {
 		if first := in.attempts[0]; areLost && now.Sub(first.begun) >= abandonAfter {
 			first.cancel()
 		}
@@ -236,7 +237,7 @@ func (in *invocation) end(ctx context.Context, a *attempt) (bool, error) {
 	in.cancelAttempts()
 	in.mayBeResend = false
 	in.mayBeApplied = in.mayBeApplied && isInconclusive
-	return true, a.err
+	return true, refusal(in.method, a.err, a.trailer)
 }
 
 // prepareRetry sets the pause after a transient failure. It fails if the call cannot go on.

@@ -38,7 +38,7 @@ func (s *Session) Campaign(ctx context.Context, name string, value []byte) (*Loc
 // TryLock takes a lock if it is free, and returns ErrLocked if it is held.
 func (s *Session) TryLock(ctx context.Context, name string) (*Lock, error) {
 	// The key is put only into an empty queue, so that a failed try is in nobody's way.
-	return s.acquire(ctx, name, nil, []*pb.Compare{{Keys: withPrefix(name + "/"), Operand: &pb.Compare_Version{}}})
+	return s.acquire(ctx, name, nil, []*pb.Compare{{Keys: Prefix(name + "/"), Operand: &pb.Compare_Version{}}})
 }
 
 // acquire puts a key into the queue. Without a condition that the queue is empty, it then waits for its turn.
@@ -52,8 +52,7 @@ func (s *Session) acquire(ctx context.Context, name string, value []byte, ifEmpt
 
 	id := randomID()
 	lock := &Lock{session: s, key: fmt.Sprintf("%s/%x-%s", name, s.Lease(), id)}
-	put := &pb.Op_Put{Put: &pb.PutOp{Key: []byte(lock.key), Value: value, Lease: s.Lease()}}
-	request := &pb.TxnRequest{Compares: ifEmpty, Then: []*pb.Op{{Op: put}}}
+	request := &pb.TxnRequest{Compares: ifEmpty, Then: []*pb.Op{OpPut(lock.key, value, s.Lease())}}
 	var response *pb.TxnResponse
 	enqueue := func(ctx context.Context) (err error) {
 		response, err = call[pb.TxnResponse](ctx, s.client, &invocation{method: "Store/Txn", request: request, id: id})
@@ -118,14 +117,14 @@ func (l *Lock) waitUntilFirst(ctx context.Context, name string) error {
 // isFirst reports whether the lock's key is there, and no older one. That reads no queue. It is false if no master tells.
 func (l *Lock) isFirst(ctx context.Context, name string) bool {
 	before := &pb.Compare_CreateRevision{CreateRevision: int64(l.token) - 1}
-	isOldest := &pb.Compare{Keys: withPrefix(name + "/"), Relation: pb.Compare_GREATER, Operand: before}
+	isOldest := &pb.Compare{Keys: Prefix(name + "/"), Relation: pb.Compare_GREATER, Operand: before}
 	response, _ := l.session.client.Txn(WithRequestID(ctx, ""), &pb.TxnRequest{Compares: []*pb.Compare{l.Guard(), isOldest}})
 	return response.GetSucceeded()
 }
 
 // waitForChange returns after a change of the key, or a compaction that may hide one.
 func (c *Client) waitForChange(ctx context.Context, key string, after uint64) error {
-	err := c.watchRevisions(ctx, &pb.KeyRange{Start: []byte(key)}, after, func(events []*pb.Event) bool { return len(events) == 0 })
+	err := c.watchRevisions(ctx, Key(key), after, func(events []*pb.Event) bool { return len(events) == 0 })
 	if status.Code(err) == codes.OutOfRange {
 		return nil
 	}
@@ -159,7 +158,7 @@ func (l *Lock) Token() uint64 { return l.token }
 
 // Guard returns a condition for a transaction, which is true only while this lock is held.
 func (l *Lock) Guard() *pb.Compare {
-	return &pb.Compare{Keys: &pb.KeyRange{Start: []byte(l.key)}, Operand: &pb.Compare_CreateRevision{CreateRevision: int64(l.token)}}
+	return &pb.Compare{Keys: Key(l.key), Operand: &pb.Compare_CreateRevision{CreateRevision: int64(l.token)}}
 }
 
 // Release releases the lock. After an error the session keeps trying in the background. The end of the session

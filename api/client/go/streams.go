@@ -7,12 +7,9 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"slices"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	pb "trireme/client/triremev1"
@@ -20,6 +17,20 @@ import (
 
 // The one stream that ends by itself.
 const listMethod = "Store/List"
+
+// trailerKeeper reads the trailer when the stream ends. gRPC allows that no earlier, and a consumer can fail before.
+type trailerKeeper struct {
+	grpc.ClientStream
+	trailer *metadata.MD
+}
+
+func (s trailerKeeper) RecvMsg(message any) error {
+	err := s.ClientStream.RecvMsg(message)
+	if err != nil {
+		*s.trailer = s.Trailer()
+	}
+	return err
+}
 
 // resume opens a stream again until consume returns nil or a lasting error. consume keeps the position in the request.
 func (c *Client) resume(ctx context.Context, method string, request any, consume func(grpc.ClientStream) error) error {
@@ -39,9 +50,7 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 			err = stream.SendMsg(request)
 		}
 		if err == nil {
-			if err = consume(stream); err != nil {
-				trailer = stream.Trailer()
-			}
+			err = consume(trailerKeeper{stream, &trailer})
 		}
 		wasLeft := attempt.Err() != nil
 		end()
@@ -59,7 +68,7 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 			continue
 		}
 		if err == nil || !errors.Is(err, io.EOF) && !isTransient(err, trailer) {
-			return err
+			return refusal(method, err, trailer)
 		}
 		if !isThrottled(trailer) {
 			c.failover.failOver(conn, err)
@@ -73,70 +82,20 @@ func (c *Client) resume(ctx context.Context, method string, request any, consume
 	}
 }
 
-func withPrefix(prefix string) *pb.KeyRange {
-	return &pb.KeyRange{Start: []byte(prefix), End: &pb.KeyRange_Prefix{Prefix: true}}
-}
-
-// List returns the entries with a prefix, and their revision.
-func (c *Client) List(ctx context.Context, prefix string) (entries []*pb.Entry, revision uint64, err error) {
-	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
-	defer cancel()
-	return c.list(ctx, prefix)
-}
-
-func (c *Client) list(ctx context.Context, prefix string) (entries []*pb.Entry, revision uint64, err error) {
-	if hasEnded(ctx) {
-		return nil, 0, contextError(ctx, nil)
-	}
-	request := &pb.ListRequest{Keys: withPrefix(prefix)}
-	err = c.resume(ctx, listMethod, request, func(stream grpc.ClientStream) error {
-		for {
-			var page pb.ListResponse
-			if err := stream.RecvMsg(&page); errors.Is(err, io.EOF) {
-				return nil
-			} else if err != nil {
-				return err
-			}
-			entries = append(entries, page.Entries...)
-			revision = page.Revision
-			if len(entries) > 0 {
-				request.Keys = restOfPrefix(prefix, entries[len(entries)-1].Key)
-			}
-			request.Freshness = &pb.Freshness{Level: &pb.Freshness_Exact{Exact: revision}}
-		}
-	})
-	if request.Freshness != nil && status.Code(err) == codes.OutOfRange {
-		// Its revision was compacted while it moved to another master.
-		return c.list(ctx, prefix)
-	}
-	return entries, revision, err
-}
-
-// restOfPrefix returns the keys with a prefix that come after one of them.
-func restOfPrefix(prefix string, last []byte) *pb.KeyRange {
-	rest := &pb.KeyRange{Start: append(slices.Clone(last), 0), End: &pb.KeyRange_ToLast{ToLast: true}}
-	for end := []byte(prefix); len(end) > 0; end = end[:len(end)-1] {
-		if end[len(end)-1]++; end[len(end)-1] != 0 {
-			rest.End = &pb.KeyRange_Before{Before: end}
-			break
-		}
-	}
-	return rest
-}
-
 // Watch yields each change after a revision once. An error ends it: OutOfRange if the revision is compacted.
 func (c *Client) Watch(ctx context.Context, prefix string, after uint64) iter.Seq2[*pb.Event, error] {
-	return c.watch(ctx, withPrefix(prefix), after)
+	return c.WatchRange(ctx, &pb.WatchRequest{Keys: Prefix(prefix), After: &after})
 }
 
 // WatchKey is Watch for one key.
 func (c *Client) WatchKey(ctx context.Context, key string, after uint64) iter.Seq2[*pb.Event, error] {
-	return c.watch(ctx, &pb.KeyRange{Start: []byte(key)}, after)
+	return c.WatchRange(ctx, &pb.WatchRequest{Keys: Key(key), After: &after})
 }
 
-func (c *Client) watch(ctx context.Context, keys *pb.KeyRange, after uint64) iter.Seq2[*pb.Event, error] {
+// WatchRange is Watch with all options, such as WithPrevious. Without After, it begins when the iteration does.
+func (c *Client) WatchRange(ctx context.Context, request *pb.WatchRequest) iter.Seq2[*pb.Event, error] {
 	return func(yield func(*pb.Event, error) bool) {
-		err := c.watchRevisions(ctx, keys, after, func(events []*pb.Event) bool {
+		err := c.watchRequest(ctx, proto.Clone(request).(*pb.WatchRequest), func(events []*pb.Event) bool {
 			for _, event := range events {
 				if !yield(event, nil) {
 					return false
@@ -152,7 +111,11 @@ func (c *Client) watch(ctx context.Context, keys *pb.KeyRange, after uint64) ite
 
 // watchRevisions passes on events in batches of whole revisions, until consume returns false.
 func (c *Client) watchRevisions(ctx context.Context, keys *pb.KeyRange, after uint64, consume func([]*pb.Event) bool) error {
-	request := &pb.WatchRequest{Keys: keys, After: proto.Uint64(after)}
+	return c.watchRequest(ctx, &pb.WatchRequest{Keys: keys, After: &after}, consume)
+}
+
+// watchRequest keeps its position in the request.
+func (c *Client) watchRequest(ctx context.Context, request *pb.WatchRequest, consume func([]*pb.Event) bool) error {
 	return c.resume(ctx, "Store/Watch", request, func(stream grpc.ClientStream) error {
 		// A revision is held back until it is whole: a new stream would repeat it from its beginning.
 		var held []*pb.Event
@@ -161,8 +124,14 @@ func (c *Client) watchRevisions(ctx context.Context, keys *pb.KeyRange, after ui
 			if err := stream.RecvMsg(&message); err != nil {
 				return err
 			}
-			held = append(held, message.Events...)
-			*request.After = max(*request.After, message.Progress)
+			if request.Initial && !message.Initial {
+				return unsupportedError("a watch with initial entries")
+			}
+			if held = append(held, message.Events...); request.Initial && message.Progress == 0 {
+				continue
+			}
+			request.Initial = false
+			request.After = proto.Uint64(max(request.GetAfter(), message.Progress))
 			whole := 0
 			for whole < len(held) && held[whole].Entry.GetModRevision() <= *request.After {
 				whole++
@@ -206,6 +175,30 @@ func (c *Client) WatchObjects(ctx context.Context, request *pb.WatchObjectsReque
 			}
 		})
 		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// Backup yields the chunks of a backup. It cannot move to another master once it has begun: an error then ends it.
+func (c *Client) Backup(ctx context.Context, request *pb.BackupRequest) iter.Seq2[*pb.BackupChunk, error] {
+	return func(yield func(*pb.BackupChunk, error) bool) {
+		var interruption error
+		err := c.resume(ctx, "Maintenance/Backup", request, func(stream grpc.ClientStream) error {
+			for hasBegun := false; ; hasBegun = true {
+				chunk := new(pb.BackupChunk)
+				if err := stream.RecvMsg(chunk); err != nil && !hasBegun {
+					return err
+				} else if err != nil {
+					interruption = fmt.Errorf("the backup is incomplete: %w", err)
+					return nil
+				}
+				if !yield(chunk, nil) || chunk.Total != nil {
+					return nil
+				}
+			}
+		})
+		if err := cmp.Or(err, interruption); err != nil {
 			yield(nil, err)
 		}
 	}

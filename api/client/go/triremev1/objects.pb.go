@@ -132,7 +132,7 @@ func (x PatchObjectRequest_Type) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PatchObjectRequest_Type.Descriptor instead.
 func (PatchObjectRequest_Type) EnumDescriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{9, 0}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{11, 0}
 }
 
 // An object, or without a name a collection.
@@ -620,6 +620,139 @@ func (x *ObjectEvent) GetObject() *Object {
 	return nil
 }
 
+type WatchBatchesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Target        *ObjectRef             `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	LabelSelector string                 `protobuf:"bytes,2,opt,name=label_selector,json=labelSelector,proto3" json:"label_selector,omitempty"`
+	FieldSelector string                 `protobuf:"bytes,3,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
+	// Changes above this revision; OUT_OF_RANGE when it is compacted. Absent: every object of the latest state as ADDED first.
+	After *uint64 `protobuf:"varint,4,opt,name=after,proto3,oneof" json:"after,omitempty"`
+	// As in store.proto's WatchRequest.
+	ReportAt      uint64 `protobuf:"varint,5,opt,name=report_at,json=reportAt,proto3" json:"report_at,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchBatchesRequest) Reset() {
+	*x = WatchBatchesRequest{}
+	mi := &file_trireme_v1_objects_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchBatchesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchBatchesRequest) ProtoMessage() {}
+
+func (x *WatchBatchesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_trireme_v1_objects_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchBatchesRequest.ProtoReflect.Descriptor instead.
+func (*WatchBatchesRequest) Descriptor() ([]byte, []int) {
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *WatchBatchesRequest) GetTarget() *ObjectRef {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *WatchBatchesRequest) GetLabelSelector() string {
+	if x != nil {
+		return x.LabelSelector
+	}
+	return ""
+}
+
+func (x *WatchBatchesRequest) GetFieldSelector() string {
+	if x != nil {
+		return x.FieldSelector
+	}
+	return ""
+}
+
+func (x *WatchBatchesRequest) GetAfter() uint64 {
+	if x != nil && x.After != nil {
+		return *x.After
+	}
+	return 0
+}
+
+func (x *WatchBatchesRequest) GetReportAt() uint64 {
+	if x != nil {
+		return x.ReportAt
+	}
+	return 0
+}
+
+type ObjectEventBatch struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In order, without gap or repetition, and without BOOKMARK.
+	Events []*ObjectEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
+	// Every event up to this revision has now been sent, and none above it: go on after it. It never lies within a
+	// transaction. 0: the next message continues this batch.
+	Progress      uint64 `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectEventBatch) Reset() {
+	*x = ObjectEventBatch{}
+	mi := &file_trireme_v1_objects_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectEventBatch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectEventBatch) ProtoMessage() {}
+
+func (x *ObjectEventBatch) ProtoReflect() protoreflect.Message {
+	mi := &file_trireme_v1_objects_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectEventBatch.ProtoReflect.Descriptor instead.
+func (*ObjectEventBatch) Descriptor() ([]byte, []int) {
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ObjectEventBatch) GetEvents() []*ObjectEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+func (x *ObjectEventBatch) GetProgress() uint64 {
+	if x != nil {
+		return x.Progress
+	}
+	return 0
+}
+
 type WriteOptions struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	DryRun bool                   `protobuf:"varint,1,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
@@ -633,7 +766,7 @@ type WriteOptions struct {
 
 func (x *WriteOptions) Reset() {
 	*x = WriteOptions{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[7]
+	mi := &file_trireme_v1_objects_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +778,7 @@ func (x *WriteOptions) String() string {
 func (*WriteOptions) ProtoMessage() {}
 
 func (x *WriteOptions) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[7]
+	mi := &file_trireme_v1_objects_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +791,7 @@ func (x *WriteOptions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteOptions.ProtoReflect.Descriptor instead.
 func (*WriteOptions) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{7}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WriteOptions) GetDryRun() bool {
@@ -694,7 +827,7 @@ type WriteObjectRequest struct {
 
 func (x *WriteObjectRequest) Reset() {
 	*x = WriteObjectRequest{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[8]
+	mi := &file_trireme_v1_objects_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +839,7 @@ func (x *WriteObjectRequest) String() string {
 func (*WriteObjectRequest) ProtoMessage() {}
 
 func (x *WriteObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[8]
+	mi := &file_trireme_v1_objects_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +852,7 @@ func (x *WriteObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteObjectRequest.ProtoReflect.Descriptor instead.
 func (*WriteObjectRequest) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{8}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WriteObjectRequest) GetTarget() *ObjectRef {
@@ -757,7 +890,7 @@ type PatchObjectRequest struct {
 
 func (x *PatchObjectRequest) Reset() {
 	*x = PatchObjectRequest{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[9]
+	mi := &file_trireme_v1_objects_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +902,7 @@ func (x *PatchObjectRequest) String() string {
 func (*PatchObjectRequest) ProtoMessage() {}
 
 func (x *PatchObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[9]
+	mi := &file_trireme_v1_objects_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +915,7 @@ func (x *PatchObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PatchObjectRequest.ProtoReflect.Descriptor instead.
 func (*PatchObjectRequest) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{9}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PatchObjectRequest) GetTarget() *ObjectRef {
@@ -836,7 +969,7 @@ type DeleteObjectRequest struct {
 
 func (x *DeleteObjectRequest) Reset() {
 	*x = DeleteObjectRequest{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[10]
+	mi := &file_trireme_v1_objects_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -848,7 +981,7 @@ func (x *DeleteObjectRequest) String() string {
 func (*DeleteObjectRequest) ProtoMessage() {}
 
 func (x *DeleteObjectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[10]
+	mi := &file_trireme_v1_objects_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -861,7 +994,7 @@ func (x *DeleteObjectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteObjectRequest.ProtoReflect.Descriptor instead.
 func (*DeleteObjectRequest) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{10}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteObjectRequest) GetTarget() *ObjectRef {
@@ -922,7 +1055,7 @@ type DeleteCollectionRequest struct {
 
 func (x *DeleteCollectionRequest) Reset() {
 	*x = DeleteCollectionRequest{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[11]
+	mi := &file_trireme_v1_objects_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -934,7 +1067,7 @@ func (x *DeleteCollectionRequest) String() string {
 func (*DeleteCollectionRequest) ProtoMessage() {}
 
 func (x *DeleteCollectionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[11]
+	mi := &file_trireme_v1_objects_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -947,7 +1080,7 @@ func (x *DeleteCollectionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCollectionRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCollectionRequest) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{11}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteCollectionRequest) GetTarget() *ObjectRef {
@@ -1002,7 +1135,7 @@ type DeleteCollectionResponse struct {
 
 func (x *DeleteCollectionResponse) Reset() {
 	*x = DeleteCollectionResponse{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[12]
+	mi := &file_trireme_v1_objects_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1014,7 +1147,7 @@ func (x *DeleteCollectionResponse) String() string {
 func (*DeleteCollectionResponse) ProtoMessage() {}
 
 func (x *DeleteCollectionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[12]
+	mi := &file_trireme_v1_objects_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1027,7 +1160,7 @@ func (x *DeleteCollectionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCollectionResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCollectionResponse) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{12}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DeleteCollectionResponse) GetDeleted() uint64 {
@@ -1035,6 +1168,405 @@ func (x *DeleteCollectionResponse) GetDeleted() uint64 {
 		return x.Deleted
 	}
 	return 0
+}
+
+type TransactRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All of these must hold, or nothing is written. They need the right to read.
+	Compares   []*Compare         `protobuf:"bytes,1,rep,name=compares,proto3" json:"compares,omitempty"`
+	Conditions []*ObjectCondition `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	// Each is checked as its own call would be, against the state before the transaction. An object or a key appears once.
+	Writes []*Write `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
+	// Checks everything and writes nothing. A single write cannot be a dry run.
+	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactRequest) Reset() {
+	*x = TransactRequest{}
+	mi := &file_trireme_v1_objects_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactRequest) ProtoMessage() {}
+
+func (x *TransactRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_trireme_v1_objects_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactRequest.ProtoReflect.Descriptor instead.
+func (*TransactRequest) Descriptor() ([]byte, []int) {
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TransactRequest) GetCompares() []*Compare {
+	if x != nil {
+		return x.Compares
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetConditions() []*ObjectCondition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetWrites() []*Write {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+func (x *TransactRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type ObjectCondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One object, without a subresource.
+	Target *ObjectRef `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
+	// Types that are valid to be assigned to Expect:
+	//
+	//	*ObjectCondition_ResourceVersion
+	//	*ObjectCondition_Uid
+	//	*ObjectCondition_Absent
+	Expect        isObjectCondition_Expect `protobuf_oneof:"expect"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectCondition) Reset() {
+	*x = ObjectCondition{}
+	mi := &file_trireme_v1_objects_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectCondition) ProtoMessage() {}
+
+func (x *ObjectCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_trireme_v1_objects_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectCondition.ProtoReflect.Descriptor instead.
+func (*ObjectCondition) Descriptor() ([]byte, []int) {
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ObjectCondition) GetTarget() *ObjectRef {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *ObjectCondition) GetExpect() isObjectCondition_Expect {
+	if x != nil {
+		return x.Expect
+	}
+	return nil
+}
+
+func (x *ObjectCondition) GetResourceVersion() string {
+	if x != nil {
+		if x, ok := x.Expect.(*ObjectCondition_ResourceVersion); ok {
+			return x.ResourceVersion
+		}
+	}
+	return ""
+}
+
+func (x *ObjectCondition) GetUid() string {
+	if x != nil {
+		if x, ok := x.Expect.(*ObjectCondition_Uid); ok {
+			return x.Uid
+		}
+	}
+	return ""
+}
+
+func (x *ObjectCondition) GetAbsent() bool {
+	if x != nil {
+		if x, ok := x.Expect.(*ObjectCondition_Absent); ok {
+			return x.Absent
+		}
+	}
+	return false
+}
+
+type isObjectCondition_Expect interface {
+	isObjectCondition_Expect()
+}
+
+type ObjectCondition_ResourceVersion struct {
+	// The object exists with this metadata.resourceVersion.
+	ResourceVersion string `protobuf:"bytes,2,opt,name=resource_version,json=resourceVersion,proto3,oneof"`
+}
+
+type ObjectCondition_Uid struct {
+	// The object exists with this metadata.uid.
+	Uid string `protobuf:"bytes,3,opt,name=uid,proto3,oneof"`
+}
+
+type ObjectCondition_Absent struct {
+	// The object does not exist. It must be true.
+	Absent bool `protobuf:"varint,4,opt,name=absent,proto3,oneof"`
+}
+
+func (*ObjectCondition_ResourceVersion) isObjectCondition_Expect() {}
+
+func (*ObjectCondition_Uid) isObjectCondition_Expect() {}
+
+func (*ObjectCondition_Absent) isObjectCondition_Expect() {}
+
+type Write struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Types that are valid to be assigned to Write:
+	//
+	//	*Write_Create
+	//	*Write_Update
+	//	*Write_Patch
+	//	*Write_Delete
+	//	*Write_Put
+	//	*Write_DeleteKeys
+	Write         isWrite_Write `protobuf_oneof:"write"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Write) Reset() {
+	*x = Write{}
+	mi := &file_trireme_v1_objects_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Write) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Write) ProtoMessage() {}
+
+func (x *Write) ProtoReflect() protoreflect.Message {
+	mi := &file_trireme_v1_objects_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Write.ProtoReflect.Descriptor instead.
+func (*Write) Descriptor() ([]byte, []int) {
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Write) GetWrite() isWrite_Write {
+	if x != nil {
+		return x.Write
+	}
+	return nil
+}
+
+func (x *Write) GetCreate() *WriteObjectRequest {
+	if x != nil {
+		if x, ok := x.Write.(*Write_Create); ok {
+			return x.Create
+		}
+	}
+	return nil
+}
+
+func (x *Write) GetUpdate() *WriteObjectRequest {
+	if x != nil {
+		if x, ok := x.Write.(*Write_Update); ok {
+			return x.Update
+		}
+	}
+	return nil
+}
+
+func (x *Write) GetPatch() *PatchObjectRequest {
+	if x != nil {
+		if x, ok := x.Write.(*Write_Patch); ok {
+			return x.Patch
+		}
+	}
+	return nil
+}
+
+func (x *Write) GetDelete() *DeleteObjectRequest {
+	if x != nil {
+		if x, ok := x.Write.(*Write_Delete); ok {
+			return x.Delete
+		}
+	}
+	return nil
+}
+
+func (x *Write) GetPut() *PutOp {
+	if x != nil {
+		if x, ok := x.Write.(*Write_Put); ok {
+			return x.Put
+		}
+	}
+	return nil
+}
+
+func (x *Write) GetDeleteKeys() *DeleteOp {
+	if x != nil {
+		if x, ok := x.Write.(*Write_DeleteKeys); ok {
+			return x.DeleteKeys
+		}
+	}
+	return nil
+}
+
+type isWrite_Write interface {
+	isWrite_Write()
+}
+
+type Write_Create struct {
+	Create *WriteObjectRequest `protobuf:"bytes,1,opt,name=create,proto3,oneof"`
+}
+
+type Write_Update struct {
+	Update *WriteObjectRequest `protobuf:"bytes,2,opt,name=update,proto3,oneof"`
+}
+
+type Write_Patch struct {
+	Patch *PatchObjectRequest `protobuf:"bytes,3,opt,name=patch,proto3,oneof"`
+}
+
+type Write_Delete struct {
+	Delete *DeleteObjectRequest `protobuf:"bytes,4,opt,name=delete,proto3,oneof"`
+}
+
+type Write_Put struct {
+	Put *PutOp `protobuf:"bytes,5,opt,name=put,proto3,oneof"`
+}
+
+type Write_DeleteKeys struct {
+	DeleteKeys *DeleteOp `protobuf:"bytes,6,opt,name=delete_keys,json=deleteKeys,proto3,oneof"`
+}
+
+func (*Write_Create) isWrite_Write() {}
+
+func (*Write_Update) isWrite_Write() {}
+
+func (*Write_Patch) isWrite_Write() {}
+
+func (*Write_Delete) isWrite_Write() {}
+
+func (*Write_Put) isWrite_Write() {}
+
+func (*Write_DeleteKeys) isWrite_Write() {}
+
+type TransactResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether all compares and conditions held. If not, nothing was written, and there are no results.
+	Succeeded bool `protobuf:"varint,1,opt,name=succeeded,proto3" json:"succeeded,omitempty"`
+	// The store's revision at the transaction's end. A watch whose progress has reached it has sent all its changes.
+	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	// One for each write: what its own call returns, and an empty one for a write of keys. An object has a revision of its own.
+	Results []*Object `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
+	// The transaction is done, but its results are gone: they exceed 3.5 MiB, or it was retried and they cannot be built again.
+	ResultsLost   bool `protobuf:"varint,4,opt,name=results_lost,json=resultsLost,proto3" json:"results_lost,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TransactResponse) Reset() {
+	*x = TransactResponse{}
+	mi := &file_trireme_v1_objects_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TransactResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TransactResponse) ProtoMessage() {}
+
+func (x *TransactResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_trireme_v1_objects_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TransactResponse.ProtoReflect.Descriptor instead.
+func (*TransactResponse) Descriptor() ([]byte, []int) {
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *TransactResponse) GetSucceeded() bool {
+	if x != nil {
+		return x.Succeeded
+	}
+	return false
+}
+
+func (x *TransactResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *TransactResponse) GetResults() []*Object {
+	if x != nil {
+		return x.Results
+	}
+	return nil
+}
+
+func (x *TransactResponse) GetResultsLost() bool {
+	if x != nil {
+		return x.ResultsLost
+	}
+	return false
 }
 
 type DiscoverRequest struct {
@@ -1045,7 +1577,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[13]
+	mi := &file_trireme_v1_objects_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1589,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[13]
+	mi := &file_trireme_v1_objects_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1602,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{13}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{19}
 }
 
 type DiscoverResponse struct {
@@ -1082,7 +1614,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[14]
+	mi := &file_trireme_v1_objects_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1626,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[14]
+	mi := &file_trireme_v1_objects_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1639,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{14}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiscoverResponse) GetResources() []*Resource {
@@ -1133,7 +1665,7 @@ type Resource struct {
 
 func (x *Resource) Reset() {
 	*x = Resource{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[15]
+	mi := &file_trireme_v1_objects_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1145,7 +1677,7 @@ func (x *Resource) String() string {
 func (*Resource) ProtoMessage() {}
 
 func (x *Resource) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[15]
+	mi := &file_trireme_v1_objects_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1158,7 +1690,7 @@ func (x *Resource) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resource.ProtoReflect.Descriptor instead.
 func (*Resource) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{15}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Resource) GetApiVersion() string {
@@ -1219,7 +1751,7 @@ type HistorySelector struct {
 
 func (x *HistorySelector) Reset() {
 	*x = HistorySelector{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[16]
+	mi := &file_trireme_v1_objects_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1231,7 +1763,7 @@ func (x *HistorySelector) String() string {
 func (*HistorySelector) ProtoMessage() {}
 
 func (x *HistorySelector) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[16]
+	mi := &file_trireme_v1_objects_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1244,7 +1776,7 @@ func (x *HistorySelector) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistorySelector.ProtoReflect.Descriptor instead.
 func (*HistorySelector) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{16}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *HistorySelector) GetGroup() string {
@@ -1295,7 +1827,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[17]
+	mi := &file_trireme_v1_objects_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1307,7 +1839,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[17]
+	mi := &file_trireme_v1_objects_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1320,7 +1852,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{17}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *HistoryRequest) GetSelector() *HistorySelector {
@@ -1388,7 +1920,7 @@ type HistoryPage struct {
 
 func (x *HistoryPage) Reset() {
 	*x = HistoryPage{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[18]
+	mi := &file_trireme_v1_objects_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1400,7 +1932,7 @@ func (x *HistoryPage) String() string {
 func (*HistoryPage) ProtoMessage() {}
 
 func (x *HistoryPage) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[18]
+	mi := &file_trireme_v1_objects_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1413,7 +1945,7 @@ func (x *HistoryPage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryPage.ProtoReflect.Descriptor instead.
 func (*HistoryPage) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{18}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HistoryPage) GetItems() []*ObjectChange {
@@ -1475,7 +2007,7 @@ type ObjectChange struct {
 
 func (x *ObjectChange) Reset() {
 	*x = ObjectChange{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[19]
+	mi := &file_trireme_v1_objects_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +2019,7 @@ func (x *ObjectChange) String() string {
 func (*ObjectChange) ProtoMessage() {}
 
 func (x *ObjectChange) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[19]
+	mi := &file_trireme_v1_objects_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +2032,7 @@ func (x *ObjectChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectChange.ProtoReflect.Descriptor instead.
 func (*ObjectChange) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{19}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ObjectChange) GetRevision() string {
@@ -1583,7 +2115,7 @@ type PurgeHistoryResponse struct {
 
 func (x *PurgeHistoryResponse) Reset() {
 	*x = PurgeHistoryResponse{}
-	mi := &file_trireme_v1_objects_proto_msgTypes[20]
+	mi := &file_trireme_v1_objects_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +2127,7 @@ func (x *PurgeHistoryResponse) String() string {
 func (*PurgeHistoryResponse) ProtoMessage() {}
 
 func (x *PurgeHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_trireme_v1_objects_proto_msgTypes[20]
+	mi := &file_trireme_v1_objects_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +2140,7 @@ func (x *PurgeHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PurgeHistoryResponse.ProtoReflect.Descriptor instead.
 func (*PurgeHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{20}
+	return file_trireme_v1_objects_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PurgeHistoryResponse) GetPurged() uint64 {
@@ -1623,7 +2155,7 @@ var File_trireme_v1_objects_proto protoreflect.FileDescriptor
 const file_trireme_v1_objects_proto_rawDesc = "" +
 	"\n" +
 	"\x18trireme/v1/objects.proto\x12\n" +
-	"trireme.v1\"\x9c\x01\n" +
+	"trireme.v1\x1a\x16trireme/v1/store.proto\"\x9c\x01\n" +
 	"\tObjectRef\x12\x1f\n" +
 	"\vapi_version\x18\x01 \x01(\tR\n" +
 	"apiVersion\x12\x1a\n" +
@@ -1664,7 +2196,17 @@ const file_trireme_v1_objects_proto_rawDesc = "" +
 	"\bBOOKMARK\x10\x00\x12\t\n" +
 	"\x05ADDED\x10\x01\x12\f\n" +
 	"\bMODIFIED\x10\x02\x12\v\n" +
-	"\aDELETED\x10\x03\"d\n" +
+	"\aDELETED\x10\x03\"\xd4\x01\n" +
+	"\x13WatchBatchesRequest\x12-\n" +
+	"\x06target\x18\x01 \x01(\v2\x15.trireme.v1.ObjectRefR\x06target\x12%\n" +
+	"\x0elabel_selector\x18\x02 \x01(\tR\rlabelSelector\x12%\n" +
+	"\x0efield_selector\x18\x03 \x01(\tR\rfieldSelector\x12\x19\n" +
+	"\x05after\x18\x04 \x01(\x04H\x00R\x05after\x88\x01\x01\x12\x1b\n" +
+	"\treport_at\x18\x05 \x01(\x04R\breportAtB\b\n" +
+	"\x06_after\"_\n" +
+	"\x10ObjectEventBatch\x12/\n" +
+	"\x06events\x18\x01 \x03(\v2\x17.trireme.v1.ObjectEventR\x06events\x12\x1a\n" +
+	"\bprogress\x18\x02 \x01(\x04R\bprogress\"d\n" +
 	"\fWriteOptions\x12\x17\n" +
 	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12#\n" +
 	"\rfield_manager\x18\x02 \x01(\tR\ffieldManager\x12\x16\n" +
@@ -1701,7 +2243,34 @@ const file_trireme_v1_objects_proto_rawDesc = "" +
 	"\x14grace_period_seconds\x18\x06 \x01(\x03H\x00R\x12gracePeriodSeconds\x88\x01\x01B\x17\n" +
 	"\x15_grace_period_seconds\"4\n" +
 	"\x18DeleteCollectionResponse\x12\x18\n" +
-	"\adeleted\x18\x01 \x01(\x04R\adeleted\"\x11\n" +
+	"\adeleted\x18\x01 \x01(\x04R\adeleted\"\xc3\x01\n" +
+	"\x0fTransactRequest\x12/\n" +
+	"\bcompares\x18\x01 \x03(\v2\x13.trireme.v1.CompareR\bcompares\x12;\n" +
+	"\n" +
+	"conditions\x18\x02 \x03(\v2\x1b.trireme.v1.ObjectConditionR\n" +
+	"conditions\x12)\n" +
+	"\x06writes\x18\x03 \x03(\v2\x11.trireme.v1.WriteR\x06writes\x12\x17\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\"\xa5\x01\n" +
+	"\x0fObjectCondition\x12-\n" +
+	"\x06target\x18\x01 \x01(\v2\x15.trireme.v1.ObjectRefR\x06target\x12+\n" +
+	"\x10resource_version\x18\x02 \x01(\tH\x00R\x0fresourceVersion\x12\x12\n" +
+	"\x03uid\x18\x03 \x01(\tH\x00R\x03uid\x12\x18\n" +
+	"\x06absent\x18\x04 \x01(\bH\x00R\x06absentB\b\n" +
+	"\x06expect\"\xd7\x02\n" +
+	"\x05Write\x128\n" +
+	"\x06create\x18\x01 \x01(\v2\x1e.trireme.v1.WriteObjectRequestH\x00R\x06create\x128\n" +
+	"\x06update\x18\x02 \x01(\v2\x1e.trireme.v1.WriteObjectRequestH\x00R\x06update\x126\n" +
+	"\x05patch\x18\x03 \x01(\v2\x1e.trireme.v1.PatchObjectRequestH\x00R\x05patch\x129\n" +
+	"\x06delete\x18\x04 \x01(\v2\x1f.trireme.v1.DeleteObjectRequestH\x00R\x06delete\x12%\n" +
+	"\x03put\x18\x05 \x01(\v2\x11.trireme.v1.PutOpH\x00R\x03put\x127\n" +
+	"\vdelete_keys\x18\x06 \x01(\v2\x14.trireme.v1.DeleteOpH\x00R\n" +
+	"deleteKeysB\a\n" +
+	"\x05write\"\x9d\x01\n" +
+	"\x10TransactResponse\x12\x1c\n" +
+	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12\x1a\n" +
+	"\brevision\x18\x02 \x01(\x04R\brevision\x12,\n" +
+	"\aresults\x18\x03 \x03(\v2\x12.trireme.v1.ObjectR\aresults\x12!\n" +
+	"\fresults_lost\x18\x04 \x01(\bR\vresultsLost\"\x11\n" +
 	"\x0fDiscoverRequest\"F\n" +
 	"\x10DiscoverResponse\x122\n" +
 	"\tresources\x18\x01 \x03(\v2\x14.trireme.v1.ResourceR\tresources\"\xb5\x01\n" +
@@ -1749,16 +2318,18 @@ const file_trireme_v1_objects_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"unreadable\".\n" +
 	"\x14PurgeHistoryResponse\x12\x16\n" +
-	"\x06purged\x18\x01 \x01(\x04R\x06purged2\xf4\x05\n" +
+	"\x06purged\x18\x01 \x01(\x04R\x06purged2\x8c\a\n" +
 	"\aObjects\x127\n" +
 	"\x03Get\x12\x1c.trireme.v1.GetObjectRequest\x1a\x12.trireme.v1.Object\x12>\n" +
 	"\x04List\x12\x1e.trireme.v1.ListObjectsRequest\x1a\x16.trireme.v1.ObjectList\x12C\n" +
-	"\x05Watch\x12\x1f.trireme.v1.WatchObjectsRequest\x1a\x17.trireme.v1.ObjectEvent0\x01\x12<\n" +
+	"\x05Watch\x12\x1f.trireme.v1.WatchObjectsRequest\x1a\x17.trireme.v1.ObjectEvent0\x01\x12O\n" +
+	"\fWatchBatches\x12\x1f.trireme.v1.WatchBatchesRequest\x1a\x1c.trireme.v1.ObjectEventBatch0\x01\x12<\n" +
 	"\x06Create\x12\x1e.trireme.v1.WriteObjectRequest\x1a\x12.trireme.v1.Object\x12<\n" +
 	"\x06Update\x12\x1e.trireme.v1.WriteObjectRequest\x1a\x12.trireme.v1.Object\x12;\n" +
 	"\x05Patch\x12\x1e.trireme.v1.PatchObjectRequest\x1a\x12.trireme.v1.Object\x12=\n" +
 	"\x06Delete\x12\x1f.trireme.v1.DeleteObjectRequest\x1a\x12.trireme.v1.Object\x12]\n" +
 	"\x10DeleteCollection\x12#.trireme.v1.DeleteCollectionRequest\x1a$.trireme.v1.DeleteCollectionResponse\x12E\n" +
+	"\bTransact\x12\x1b.trireme.v1.TransactRequest\x1a\x1c.trireme.v1.TransactResponse\x12E\n" +
 	"\bDiscover\x12\x1b.trireme.v1.DiscoverRequest\x1a\x1c.trireme.v1.DiscoverResponse\x12>\n" +
 	"\aHistory\x12\x1a.trireme.v1.HistoryRequest\x1a\x17.trireme.v1.HistoryPage\x12M\n" +
 	"\fPurgeHistory\x12\x1b.trireme.v1.HistorySelector\x1a .trireme.v1.PurgeHistoryResponseB\x1aZ\x18trireme/client/triremev1b\x06proto3"
@@ -1776,7 +2347,7 @@ func file_trireme_v1_objects_proto_rawDescGZIP() []byte {
 }
 
 var file_trireme_v1_objects_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_trireme_v1_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_trireme_v1_objects_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_trireme_v1_objects_proto_goTypes = []any{
 	(ObjectEvent_Type)(0),            // 0: trireme.v1.ObjectEvent.Type
 	(PatchObjectRequest_Type)(0),     // 1: trireme.v1.PatchObjectRequest.Type
@@ -1787,20 +2358,29 @@ var file_trireme_v1_objects_proto_goTypes = []any{
 	(*ObjectList)(nil),               // 6: trireme.v1.ObjectList
 	(*WatchObjectsRequest)(nil),      // 7: trireme.v1.WatchObjectsRequest
 	(*ObjectEvent)(nil),              // 8: trireme.v1.ObjectEvent
-	(*WriteOptions)(nil),             // 9: trireme.v1.WriteOptions
-	(*WriteObjectRequest)(nil),       // 10: trireme.v1.WriteObjectRequest
-	(*PatchObjectRequest)(nil),       // 11: trireme.v1.PatchObjectRequest
-	(*DeleteObjectRequest)(nil),      // 12: trireme.v1.DeleteObjectRequest
-	(*DeleteCollectionRequest)(nil),  // 13: trireme.v1.DeleteCollectionRequest
-	(*DeleteCollectionResponse)(nil), // 14: trireme.v1.DeleteCollectionResponse
-	(*DiscoverRequest)(nil),          // 15: trireme.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),         // 16: trireme.v1.DiscoverResponse
-	(*Resource)(nil),                 // 17: trireme.v1.Resource
-	(*HistorySelector)(nil),          // 18: trireme.v1.HistorySelector
-	(*HistoryRequest)(nil),           // 19: trireme.v1.HistoryRequest
-	(*HistoryPage)(nil),              // 20: trireme.v1.HistoryPage
-	(*ObjectChange)(nil),             // 21: trireme.v1.ObjectChange
-	(*PurgeHistoryResponse)(nil),     // 22: trireme.v1.PurgeHistoryResponse
+	(*WatchBatchesRequest)(nil),      // 9: trireme.v1.WatchBatchesRequest
+	(*ObjectEventBatch)(nil),         // 10: trireme.v1.ObjectEventBatch
+	(*WriteOptions)(nil),             // 11: trireme.v1.WriteOptions
+	(*WriteObjectRequest)(nil),       // 12: trireme.v1.WriteObjectRequest
+	(*PatchObjectRequest)(nil),       // 13: trireme.v1.PatchObjectRequest
+	(*DeleteObjectRequest)(nil),      // 14: trireme.v1.DeleteObjectRequest
+	(*DeleteCollectionRequest)(nil),  // 15: trireme.v1.DeleteCollectionRequest
+	(*DeleteCollectionResponse)(nil), // 16: trireme.v1.DeleteCollectionResponse
+	(*TransactRequest)(nil),          // 17: trireme.v1.TransactRequest
+	(*ObjectCondition)(nil),          // 18: trireme.v1.ObjectCondition
+	(*Write)(nil),                    // 19: trireme.v1.Write
+	(*TransactResponse)(nil),         // 20: trireme.v1.TransactResponse
+	(*DiscoverRequest)(nil),          // 21: trireme.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),         // 22: trireme.v1.DiscoverResponse
+	(*Resource)(nil),                 // 23: trireme.v1.Resource
+	(*HistorySelector)(nil),          // 24: trireme.v1.HistorySelector
+	(*HistoryRequest)(nil),           // 25: trireme.v1.HistoryRequest
+	(*HistoryPage)(nil),              // 26: trireme.v1.HistoryPage
+	(*ObjectChange)(nil),             // 27: trireme.v1.ObjectChange
+	(*PurgeHistoryResponse)(nil),     // 28: trireme.v1.PurgeHistoryResponse
+	(*Compare)(nil),                  // 29: trireme.v1.Compare
+	(*PutOp)(nil),                    // 30: trireme.v1.PutOp
+	(*DeleteOp)(nil),                 // 31: trireme.v1.DeleteOp
 }
 var file_trireme_v1_objects_proto_depIdxs = []int32{
 	2,  // 0: trireme.v1.GetObjectRequest.target:type_name -> trireme.v1.ObjectRef
@@ -1809,44 +2389,61 @@ var file_trireme_v1_objects_proto_depIdxs = []int32{
 	2,  // 3: trireme.v1.WatchObjectsRequest.target:type_name -> trireme.v1.ObjectRef
 	0,  // 4: trireme.v1.ObjectEvent.type:type_name -> trireme.v1.ObjectEvent.Type
 	3,  // 5: trireme.v1.ObjectEvent.object:type_name -> trireme.v1.Object
-	2,  // 6: trireme.v1.WriteObjectRequest.target:type_name -> trireme.v1.ObjectRef
-	9,  // 7: trireme.v1.WriteObjectRequest.options:type_name -> trireme.v1.WriteOptions
-	2,  // 8: trireme.v1.PatchObjectRequest.target:type_name -> trireme.v1.ObjectRef
-	1,  // 9: trireme.v1.PatchObjectRequest.type:type_name -> trireme.v1.PatchObjectRequest.Type
-	9,  // 10: trireme.v1.PatchObjectRequest.options:type_name -> trireme.v1.WriteOptions
-	2,  // 11: trireme.v1.DeleteObjectRequest.target:type_name -> trireme.v1.ObjectRef
-	2,  // 12: trireme.v1.DeleteCollectionRequest.target:type_name -> trireme.v1.ObjectRef
-	17, // 13: trireme.v1.DiscoverResponse.resources:type_name -> trireme.v1.Resource
-	18, // 14: trireme.v1.HistoryRequest.selector:type_name -> trireme.v1.HistorySelector
-	21, // 15: trireme.v1.HistoryPage.items:type_name -> trireme.v1.ObjectChange
-	18, // 16: trireme.v1.ObjectChange.target:type_name -> trireme.v1.HistorySelector
-	4,  // 17: trireme.v1.Objects.Get:input_type -> trireme.v1.GetObjectRequest
-	5,  // 18: trireme.v1.Objects.List:input_type -> trireme.v1.ListObjectsRequest
-	7,  // 19: trireme.v1.Objects.Watch:input_type -> trireme.v1.WatchObjectsRequest
-	10, // 20: trireme.v1.Objects.Create:input_type -> trireme.v1.WriteObjectRequest
-	10, // 21: trireme.v1.Objects.Update:input_type -> trireme.v1.WriteObjectRequest
-	11, // 22: trireme.v1.Objects.Patch:input_type -> trireme.v1.PatchObjectRequest
-	12, // 23: trireme.v1.Objects.Delete:input_type -> trireme.v1.DeleteObjectRequest
-	13, // 24: trireme.v1.Objects.DeleteCollection:input_type -> trireme.v1.DeleteCollectionRequest
-	15, // 25: trireme.v1.Objects.Discover:input_type -> trireme.v1.DiscoverRequest
-	19, // 26: trireme.v1.Objects.History:input_type -> trireme.v1.HistoryRequest
-	18, // 27: trireme.v1.Objects.PurgeHistory:input_type -> trireme.v1.HistorySelector
-	3,  // 28: trireme.v1.Objects.Get:output_type -> trireme.v1.Object
-	6,  // 29: trireme.v1.Objects.List:output_type -> trireme.v1.ObjectList
-	8,  // 30: trireme.v1.Objects.Watch:output_type -> trireme.v1.ObjectEvent
-	3,  // 31: trireme.v1.Objects.Create:output_type -> trireme.v1.Object
-	3,  // 32: trireme.v1.Objects.Update:output_type -> trireme.v1.Object
-	3,  // 33: trireme.v1.Objects.Patch:output_type -> trireme.v1.Object
-	3,  // 34: trireme.v1.Objects.Delete:output_type -> trireme.v1.Object
-	14, // 35: trireme.v1.Objects.DeleteCollection:output_type -> trireme.v1.DeleteCollectionResponse
-	16, // 36: trireme.v1.Objects.Discover:output_type -> trireme.v1.DiscoverResponse
-	20, // 37: trireme.v1.Objects.History:output_type -> trireme.v1.HistoryPage
-	22, // 38: trireme.v1.Objects.PurgeHistory:output_type -> trireme.v1.PurgeHistoryResponse
-	28, // [28:39] is the sub-list for method output_type
-	17, // [17:28] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	2,  // 6: trireme.v1.WatchBatchesRequest.target:type_name -> trireme.v1.ObjectRef
+	8,  // 7: trireme.v1.ObjectEventBatch.events:type_name -> trireme.v1.ObjectEvent
+	2,  // 8: trireme.v1.WriteObjectRequest.target:type_name -> trireme.v1.ObjectRef
+	11, // 9: trireme.v1.WriteObjectRequest.options:type_name -> trireme.v1.WriteOptions
+	2,  // 10: trireme.v1.PatchObjectRequest.target:type_name -> trireme.v1.ObjectRef
+	1,  // 11: trireme.v1.PatchObjectRequest.type:type_name -> trireme.v1.PatchObjectRequest.Type
+	11, // 12: trireme.v1.PatchObjectRequest.options:type_name -> trireme.v1.WriteOptions
+	2,  // 13: trireme.v1.DeleteObjectRequest.target:type_name -> trireme.v1.ObjectRef
+	2,  // 14: trireme.v1.DeleteCollectionRequest.target:type_name -> trireme.v1.ObjectRef
+	29, // 15: trireme.v1.TransactRequest.compares:type_name -> trireme.v1.Compare
+	18, // 16: trireme.v1.TransactRequest.conditions:type_name -> trireme.v1.ObjectCondition
+	19, // 17: trireme.v1.TransactRequest.writes:type_name -> trireme.v1.Write
+	2,  // 18: trireme.v1.ObjectCondition.target:type_name -> trireme.v1.ObjectRef
+	12, // 19: trireme.v1.Write.create:type_name -> trireme.v1.WriteObjectRequest
+	12, // 20: trireme.v1.Write.update:type_name -> trireme.v1.WriteObjectRequest
+	13, // 21: trireme.v1.Write.patch:type_name -> trireme.v1.PatchObjectRequest
+	14, // 22: trireme.v1.Write.delete:type_name -> trireme.v1.DeleteObjectRequest
+	30, // 23: trireme.v1.Write.put:type_name -> trireme.v1.PutOp
+	31, // 24: trireme.v1.Write.delete_keys:type_name -> trireme.v1.DeleteOp
+	3,  // 25: trireme.v1.TransactResponse.results:type_name -> trireme.v1.Object
+	23, // 26: trireme.v1.DiscoverResponse.resources:type_name -> trireme.v1.Resource
+	24, // 27: trireme.v1.HistoryRequest.selector:type_name -> trireme.v1.HistorySelector
+	27, // 28: trireme.v1.HistoryPage.items:type_name -> trireme.v1.ObjectChange
+	24, // 29: trireme.v1.ObjectChange.target:type_name -> trireme.v1.HistorySelector
+	4,  // 30: trireme.v1.Objects.Get:input_type -> trireme.v1.GetObjectRequest
+	5,  // 31: trireme.v1.Objects.List:input_type -> trireme.v1.ListObjectsRequest
+	7,  // 32: trireme.v1.Objects.Watch:input_type -> trireme.v1.WatchObjectsRequest
+	9,  // 33: trireme.v1.Objects.WatchBatches:input_type -> trireme.v1.WatchBatchesRequest
+	12, // 34: trireme.v1.Objects.Create:input_type -> trireme.v1.WriteObjectRequest
+	12, // 35: trireme.v1.Objects.Update:input_type -> trireme.v1.WriteObjectRequest
+	13, // 36: trireme.v1.Objects.Patch:input_type -> trireme.v1.PatchObjectRequest
+	14, // 37: trireme.v1.Objects.Delete:input_type -> trireme.v1.DeleteObjectRequest
+	15, // 38: trireme.v1.Objects.DeleteCollection:input_type -> trireme.v1.DeleteCollectionRequest
+	17, // 39: trireme.v1.Objects.Transact:input_type -> trireme.v1.TransactRequest
+	21, // 40: trireme.v1.Objects.Discover:input_type -> trireme.v1.DiscoverRequest
+	25, // 41: trireme.v1.Objects.History:input_type -> trireme.v1.HistoryRequest
+	24, // 42: trireme.v1.Objects.PurgeHistory:input_type -> trireme.v1.HistorySelector
+	3,  // 43: trireme.v1.Objects.Get:output_type -> trireme.v1.Object
+	6,  // 44: trireme.v1.Objects.List:output_type -> trireme.v1.ObjectList
+	8,  // 45: trireme.v1.Objects.Watch:output_type -> trireme.v1.ObjectEvent
+	10, // 46: trireme.v1.Objects.WatchBatches:output_type -> trireme.v1.ObjectEventBatch
+	3,  // 47: trireme.v1.Objects.Create:output_type -> trireme.v1.Object
+	3,  // 48: trireme.v1.Objects.Update:output_type -> trireme.v1.Object
+	3,  // 49: trireme.v1.Objects.Patch:output_type -> trireme.v1.Object
+	3,  // 50: trireme.v1.Objects.Delete:output_type -> trireme.v1.Object
+	16, // 51: trireme.v1.Objects.DeleteCollection:output_type -> trireme.v1.DeleteCollectionResponse
+	20, // 52: trireme.v1.Objects.Transact:output_type -> trireme.v1.TransactResponse
+	22, // 53: trireme.v1.Objects.Discover:output_type -> trireme.v1.DiscoverResponse
+	26, // 54: trireme.v1.Objects.History:output_type -> trireme.v1.HistoryPage
+	28, // 55: trireme.v1.Objects.PurgeHistory:output_type -> trireme.v1.PurgeHistoryResponse
+	43, // [43:56] is the sub-list for method output_type
+	30, // [30:43] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_trireme_v1_objects_proto_init() }
@@ -1854,15 +2451,30 @@ func file_trireme_v1_objects_proto_init() {
 	if File_trireme_v1_objects_proto != nil {
 		return
 	}
-	file_trireme_v1_objects_proto_msgTypes[10].OneofWrappers = []any{}
-	file_trireme_v1_objects_proto_msgTypes[11].OneofWrappers = []any{}
+	file_trireme_v1_store_proto_init()
+	file_trireme_v1_objects_proto_msgTypes[7].OneofWrappers = []any{}
+	file_trireme_v1_objects_proto_msgTypes[12].OneofWrappers = []any{}
+	file_trireme_v1_objects_proto_msgTypes[13].OneofWrappers = []any{}
+	file_trireme_v1_objects_proto_msgTypes[16].OneofWrappers = []any{
+		(*ObjectCondition_ResourceVersion)(nil),
+		(*ObjectCondition_Uid)(nil),
+		(*ObjectCondition_Absent)(nil),
+	}
+	file_trireme_v1_objects_proto_msgTypes[17].OneofWrappers = []any{
+		(*Write_Create)(nil),
+		(*Write_Update)(nil),
+		(*Write_Patch)(nil),
+		(*Write_Delete)(nil),
+		(*Write_Put)(nil),
+		(*Write_DeleteKeys)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_trireme_v1_objects_proto_rawDesc), len(file_trireme_v1_objects_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

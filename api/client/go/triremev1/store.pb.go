@@ -550,7 +550,10 @@ type ListRequest struct {
 	// Entries at most; 0 for all.
 	Limit uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Entries come without their values.
-	KeysOnly      bool `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	KeysOnly bool `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// Lists one level below a prefix, such as with "/". A key that has the separator after the prefix is left out, and its part up
+	// to and including the first one is in `prefixes`, once. Each of those counts towards the limit.
+	Separator     []byte `protobuf:"bytes,5,opt,name=separator,proto3" json:"separator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -613,13 +616,22 @@ func (x *ListRequest) GetKeysOnly() bool {
 	return false
 }
 
+func (x *ListRequest) GetSeparator() []byte {
+	if x != nil {
+		return x.Separator
+	}
+	return nil
+}
+
 type ListResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of the state that was read, the same in all messages. A Watch after it loses nothing and repeats nothing.
 	Revision uint64   `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Entries  []*Entry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 	// In the last message: whether the limit cut entries off.
-	More          bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	More bool `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`
+	// With a separator: the prefixes of the next level, in order.
+	Prefixes      [][]byte `protobuf:"bytes,4,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -675,6 +687,13 @@ func (x *ListResponse) GetMore() bool {
 	return false
 }
 
+func (x *ListResponse) GetPrefixes() [][]byte {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
 type WatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of a single key, or a prefix.
@@ -682,7 +701,11 @@ type WatchRequest struct {
 	// Changes above this revision. Absent: from now on; the first message says from where.
 	After *uint64 `protobuf:"varint,2,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	// Events carry the entry before the change.
-	WithPrevious  bool `protobuf:"varint,3,opt,name=with_previous,json=withPrevious,proto3" json:"with_previous,omitempty"`
+	WithPrevious bool `protobuf:"varint,3,opt,name=with_previous,json=withPrevious,proto3" json:"with_previous,omitempty"`
+	// In place of `after`: begin with every entry of the latest state as a PUT, in key order.
+	Initial bool `protobuf:"varint,4,opt,name=initial,proto3" json:"initial,omitempty"`
+	// Progress is reported as soon as it reaches this revision. Otherwise it can take 5 s when nothing happens in the range.
+	ReportAt      uint64 `protobuf:"varint,5,opt,name=report_at,json=reportAt,proto3" json:"report_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,13 +761,29 @@ func (x *WatchRequest) GetWithPrevious() bool {
 	return false
 }
 
+func (x *WatchRequest) GetInitial() bool {
+	if x != nil {
+		return x.Initial
+	}
+	return false
+}
+
+func (x *WatchRequest) GetReportAt() uint64 {
+	if x != nil {
+		return x.ReportAt
+	}
+	return 0
+}
+
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In order of their revisions, without gap or repetition.
 	Events []*Event `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// Every event up to this revision has now been sent: go on after it. It also moves when nothing happens in the range.
-	// A revision whose events fill several messages counts with the last of them.
-	Progress      uint64 `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// It never lies within a transaction. Events above it belong to one that the next messages continue.
+	Progress uint64 `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The events are initial entries. Progress is 0 until the last such message, which has the revision of their state.
+	Initial       bool `protobuf:"varint,3,opt,name=initial,proto3" json:"initial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -791,6 +830,13 @@ func (x *WatchResponse) GetProgress() uint64 {
 		return x.Progress
 	}
 	return 0
+}
+
+func (x *WatchResponse) GetInitial() bool {
+	if x != nil {
+		return x.Initial
+	}
+	return false
 }
 
 type Event struct {
@@ -1894,24 +1940,29 @@ const file_trireme_v1_store_proto_rawDesc = "" +
 	"\tfreshness\x18\x02 \x01(\v2\x15.trireme.v1.FreshnessR\tfreshness\"R\n" +
 	"\vGetResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12'\n" +
-	"\x05entry\x18\x02 \x01(\v2\x11.trireme.v1.EntryR\x05entry\"\x9f\x01\n" +
+	"\x05entry\x18\x02 \x01(\v2\x11.trireme.v1.EntryR\x05entry\"\xbd\x01\n" +
 	"\vListRequest\x12(\n" +
 	"\x04keys\x18\x01 \x01(\v2\x14.trireme.v1.KeyRangeR\x04keys\x123\n" +
 	"\tfreshness\x18\x02 \x01(\v2\x15.trireme.v1.FreshnessR\tfreshness\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12\x1b\n" +
-	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\"k\n" +
+	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\x12\x1c\n" +
+	"\tseparator\x18\x05 \x01(\fR\tseparator\"\x87\x01\n" +
 	"\fListResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
 	"\aentries\x18\x02 \x03(\v2\x11.trireme.v1.EntryR\aentries\x12\x12\n" +
-	"\x04more\x18\x03 \x01(\bR\x04more\"\x82\x01\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1a\n" +
+	"\bprefixes\x18\x04 \x03(\fR\bprefixes\"\xb9\x01\n" +
 	"\fWatchRequest\x12(\n" +
 	"\x04keys\x18\x01 \x01(\v2\x14.trireme.v1.KeyRangeR\x04keys\x12\x19\n" +
 	"\x05after\x18\x02 \x01(\x04H\x00R\x05after\x88\x01\x01\x12#\n" +
-	"\rwith_previous\x18\x03 \x01(\bR\fwithPreviousB\b\n" +
-	"\x06_after\"V\n" +
+	"\rwith_previous\x18\x03 \x01(\bR\fwithPrevious\x12\x18\n" +
+	"\ainitial\x18\x04 \x01(\bR\ainitial\x12\x1b\n" +
+	"\treport_at\x18\x05 \x01(\x04R\breportAtB\b\n" +
+	"\x06_after\"p\n" +
 	"\rWatchResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.trireme.v1.EventR\x06events\x12\x1a\n" +
-	"\bprogress\x18\x02 \x01(\x04R\bprogress\"\xa8\x01\n" +
+	"\bprogress\x18\x02 \x01(\x04R\bprogress\x12\x18\n" +
+	"\ainitial\x18\x03 \x01(\bR\ainitial\"\xa8\x01\n" +
 	"\x05Event\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.trireme.v1.Event.KindR\x04kind\x12'\n" +
 	"\x05entry\x18\x02 \x01(\v2\x11.trireme.v1.EntryR\x05entry\x12-\n" +

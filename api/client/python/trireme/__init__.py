@@ -8,11 +8,25 @@ with trireme.Client() as client:
 
 import logging
 
-from . import aio
-from .client import Client, ref
+from . import aio, condition, write
+from .client import Client
 from .config import Config, ConfigError
-from .errors import Cancelled, LockLost, NotSent, OutcomeUnknown, SessionEnded, TimedOut, UntrustedServer
+from .errors import (
+    Cancelled,
+    GuardFailed,
+    LockLost,
+    NotSent,
+    OutcomeUnknown,
+    SessionEnded,
+    TimedOut,
+    Unsupported,
+    UntrustedServer,
+    WriteFailed,
+)
+from .messages import ref
+from .mirror import Change, Mirror, Update, View
 from .session import Lock, Session
+from .transaction import Transacted, Transaction
 from .watch import Watch
 
 # The program decides where the log goes.
@@ -20,18 +34,29 @@ logging.getLogger("trireme").addHandler(logging.NullHandler())
 
 __all__ = [
     "Cancelled",
+    "Change",
     "Client",
     "Config",
     "ConfigError",
+    "GuardFailed",
     "Lock",
     "LockLost",
+    "Mirror",
     "NotSent",
     "OutcomeUnknown",
     "Session",
     "SessionEnded",
     "TimedOut",
+    "Transacted",
+    "Transaction",
+    "Unsupported",
     "UntrustedServer",
+    "Update",
+    "View",
     "Watch",
+    "WriteFailed",
     "aio",
+    "condition",
     "ref",
+    "write",
 ]

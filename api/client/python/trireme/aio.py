@@ -5,23 +5,27 @@ async with trireme.aio.Client() as client:
     async with await client.session(10) as session, await session.lock("/locks/report") as lock:
         print("fencing token:", lock.token)
 
-Each operation runs the blocking library in a thread of its own, so retries, sessions and watches are the same code. It also renews
-a session while the event loop is busy.
+Each operation runs the blocking library in a thread of its own, so retries, sessions, watches and mirrors are the same code.
+It also renews a session while the event loop is busy.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextvars
 import threading
-from collections.abc import AsyncIterator, Callable, Coroutine
-from concurrent.futures import Future
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from concurrent.futures import CancelledError, Future
 from contextlib import AbstractContextManager, suppress
-from functools import partial, wraps
+from functools import cache, partial, wraps
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
-from . import client, session, watch
-from .cancellation import Cancellation
+from . import client, session, transaction, watch
+from .cancellation import Cancellation, of_thread
 from .config import Config
+from .errors import Cancelled
+from .mirror import K, Update, View
+from .mirror import Mirror as BlockingMirror
 from .transport import start_thread
 
 if TYPE_CHECKING:
@@ -31,6 +35,7 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 R = TypeVar("R")
+A = TypeVar("A")
 
 
 class _Job(Generic[T]):
@@ -49,7 +54,7 @@ class _Job(Generic[T]):
         self.cancellation.adopt_thread()
         try:
             self.outcome.set_result(work())
-        except Exception as error:  # noqa: BLE001
+        except BaseException as error:  # noqa: BLE001
             self.outcome.set_exception(error)
         # The loop may be closed.
         with suppress(RuntimeError):
@@ -67,8 +72,38 @@ async def _run(work: Callable[[], T]) -> T:
     return job.outcome.result()
 
 
+async def _run_around(operation: Callable[[Callable[[A], T]], R], function: Callable[[A], Awaitable[T]]) -> R:
+    """Runs a blocking operation that calls a coroutine function. Each call is a task, which the operation's thread can cancel."""
+    loop = asyncio.get_running_loop()
+    context = contextvars.copy_context()
+
+    async def run(argument: A, cancellation: Cancellation) -> T:
+        task = asyncio.current_task()
+        assert task
+        # A second cancellation would interrupt the function's cleanup.
+        cancel_once = cache(task.cancel)
+        with cancellation.register(lambda: loop.call_soon_threadsafe(cancel_once)):
+            return await function(argument)
+
+    def call(argument: A) -> T:
+        try:
+            return context.run(asyncio.run_coroutine_threadsafe, run(argument, of_thread()), loop).result()
+        except CancelledError:
+            raise Cancelled("its task was cancelled") from None
+
+    job = _Job(partial(operation, call))
+    try:
+        await job.wait()
+    except asyncio.CancelledError:
+        job.cancellation.cancel()
+        # The function must not outlive its caller, and a leader resigns first.
+        await job.wait()
+        raise
+    return job.outcome.result()
+
+
 def _discard(outcome: Future[Any]) -> None:
-    """Ends a session, a lock or a watch that a cancelled task has got after all."""
+    """Ends a session, a lock, a watch or a mirror that a cancelled task has got after all."""
     if outcome.exception() is None and isinstance(result := outcome.result(), AbstractContextManager):
         start_thread("discard", lambda: result.__exit__(None, None, None))
 
@@ -129,6 +164,47 @@ def _take_one(items: watch.Watch[T]) -> list[T]:
     return []
 
 
+class Mirror(Generic[K, T]):
+    """A copy that follows the cluster. A thread keeps it current, also while the event loop is busy.
+
+    async with await client.mirror("/workers/") as workers:
+        async for update in workers.changes():
+            print(update.view.revision, [change.key for change in update.changes])
+    """
+
+    def __init__(self, blocking: BlockingMirror[K, T]) -> None:
+        self.blocking: BlockingMirror[K, T] = blocking
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        self.blocking.close()
+
+    def view(self) -> View[K, T]:
+        return self.blocking.view()
+
+    async def wait_for(self, revision: int | str, *, timeout: float | None = None) -> View[K, T]:
+        return await _run(partial(self.blocking.wait_for, revision, timeout=timeout))
+
+    def changes(self) -> Watch[Update[K, T]]:
+        return Watch(self.blocking.changes())
+
+
+class Transaction:
+    """One run of the function of Client.atomically. Reads are awaited; `write` only keeps its writes for the commit."""
+
+    def __init__(self, blocking: transaction.Transaction) -> None:
+        self.blocking = blocking
+        self.write = blocking.write
+
+    get = _awaitable(transaction.Transaction.get)
+    get_object = _awaitable(transaction.Transaction.get_object)
+
+
 class Lock:
     """A held lock, or the leadership of an election. `token` is its fencing token."""
 
@@ -186,6 +262,24 @@ class Client:
     async def session(self, ttl_seconds: int = 10, *, timeout: float | None = None) -> Session:
         return Session(await _run(partial(session.Session, self.blocking, ttl_seconds, timeout=timeout)))
 
+    async def atomically(
+        self, decide: Callable[[Transaction], Awaitable[T]], guards: Iterable[transaction.Condition] = (), *, timeout: float | None = None
+    ) -> tuple[T, int]:
+        """As the blocking one, with a coroutine function."""
+
+        def operation(run: Callable[[transaction.Transaction], T]) -> tuple[T, int]:
+            return self.blocking.atomically(run, guards, timeout=timeout)
+
+        return await _run_around(operation, lambda blocking: decide(Transaction(blocking)))
+
+    async def lead(self, name: str | bytes, value: str | bytes, work: Callable[[Lock], Awaitable[T]], ttl_seconds: int = 10) -> T:
+        """As the blocking one. `work` runs as a task, which is cancelled at a loss. Cancelling this cancels it, and resigns."""
+
+        def operation(run: Callable[[session.Lock], T]) -> T:
+            return self.blocking.lead(name, value, run, ttl_seconds)
+
+        return await _run_around(operation, lambda blocking: work(Lock(blocking)))
+
     call = _awaitable(client.Client.call)
     close = _awaitable(client.Client.close)
     wait_for_master = _awaitable(client.Client.wait_for_master)
@@ -193,6 +287,8 @@ class Client:
 
     get = _awaitable(client.Client.get)
     get_prefix = _awaitable(client.Client.get_prefix)
+    get_level = _awaitable(client.Client.get_level)
+    transact = _awaitable(client.Client.transact)
     txn = _awaitable(client.Client.txn)
     put = _awaitable(client.Client.put)
     delete = _awaitable(client.Client.delete)
@@ -214,3 +310,5 @@ class Client:
     watch_key = _wrapping(client.Client.watch_key, Watch)
     watch_objects = _wrapping(client.Client.watch_objects, Watch)
     observe = _wrapping(client.Client.observe, Watch)
+    mirror = _wrapping(client.Client.mirror, Mirror)
+    mirror_objects = _wrapping(client.Client.mirror_objects, Mirror)

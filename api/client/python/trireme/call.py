@@ -24,7 +24,8 @@ PAUSE_SECONDS = 0.3
 ABANDON_SECONDS = 5.0
 # The time that a byte of a request may take on a slow link, 8 Mbit/s. A question for a sign of life would wait behind it.
 BYTE_SECONDS = 1e-6
-READS = {"Get", "List", "GetLease", "RenewLease", "History", "Discover", "Status", "ListRevocations", "Hash"}
+# Transact is one of them if it has no writes, or is a dry run.
+READS = {"Get", "List", "GetLease", "RenewLease", "History", "Discover", "Status", "ListRevocations", "Hash", "Transact"}
 WRITES = {"Txn", "GrantLease", "RevokeLease", "Create", "Update", "Patch", "Delete", "DeleteCollection"}
 # A master may give these without recording them for the id, so they say nothing about another attempt.
 INCONCLUSIVE = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED, Code.INTERNAL, Code.RESOURCE_EXHAUSTED}
@@ -32,7 +33,9 @@ INCONCLUSIVE = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED
 CERTIFICATE_FAILURES = ("CERTIFICATE_VERIFY_FAILED", "Hostname Verification Check failed", "is not in peer certificate")
 
 
-def is_write(method: str) -> bool:
+def is_write(method: str, request: Any) -> bool:
+    if method == "Objects/Transact":
+        return bool(request.writes) and not request.dry_run
     return method.partition("/")[2] in WRITES
 
 
@@ -43,6 +46,11 @@ def trailer(error: Any, name: str) -> Any:
 def is_throttled(error: Any) -> bool:
     """Whether a master asks the client to slow down. A full store is a refusal instead."""
     return bool(trailer(error, "trireme-reason") == "TooManyRequests")
+
+
+def is_unknown_call(error: Any) -> bool:
+    """Whether the master does not know the call. The API's own refusals have a reason."""
+    return error.code() == Code.UNIMPLEMENTED and trailer(error, "trireme-reason") is None
 
 
 def is_transient(error: Any) -> bool:

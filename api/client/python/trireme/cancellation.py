@@ -25,6 +25,16 @@ class Cancellation:
         """From now on it also interrupts whatever this thread waits for in the library."""
         _thread.cancellation = self
 
+    @contextmanager
+    def governing_thread(self) -> Iterator[None]:
+        """As `adopt_thread`, but only for the block, in place of the thread's own cancellation."""
+        own = getattr(_thread, "cancellation", None)
+        self.adopt_thread()
+        try:
+            yield
+        finally:
+            _thread.cancellation = own
+
     def wait(self, timeout: float | None) -> None:
         """Returns at this cancellation, at the thread's, or after the timeout."""
         woken = threading.Event()

@@ -5,27 +5,27 @@ from __future__ import annotations
 
 import json
 import time
+import uuid
 import warnings
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, groupby
-from typing import Any
+from typing import Any, TypeVar
 
 import grpc
 
+from . import leadership, transaction
 from .cancellation import Cancellation
 from .connection import Connection
+from .errors import OutcomeUnknown, TimedOut, Unsupported
+from .messages import encoded
+from .mirror import Mirror, keys_source, objects_source
+from .session import Lock
+from .transaction import Condition, Transacted, Transaction
 from .v1 import objects_pb2 as objects
 from .v1 import store_pb2 as store
 from .watch import Watch
 
-
-def encoded(text: str | bytes) -> bytes:
-    return text.encode() if isinstance(text, str) else text
-
-
-def ref(api_version: str, resource: str, namespace: str = "", name: str = "", subresource: str = "") -> objects.ObjectRef:
-    """An object, or without a name a collection: ref("apps/v1", "deployments", "default", "web")."""
-    return objects.ObjectRef(api_version=api_version, resource=resource, namespace=namespace, name=name, subresource=subresource)
+T = TypeVar("T")
 
 
 def oldest(entries: Iterable[store.Entry]) -> store.Entry | None:
@@ -52,6 +52,65 @@ class Client(Connection):
         pages = self.call("Store/List", store.ListRequest(keys={"start": encoded(prefix), "prefix": True}), timeout=timeout)
         return [entry for page in pages for entry in page.entries], pages[0].revision
 
+    def get_level(
+        self, prefix: str | bytes, separator: str | bytes = "/", *, timeout: float | None = None
+    ) -> tuple[list[store.Entry], list[bytes], int]:
+        """One level below a prefix: its entries, the prefixes of the next level, and their revision."""
+        request = store.ListRequest(keys={"start": encoded(prefix), "prefix": True}, separator=encoded(separator))
+        pages = self.call("Store/List", request, timeout=timeout)
+        entries = [entry for page in pages for entry in page.entries]
+        if separator and any(request.separator in entry.key[len(request.keys.start) :] for entry in entries):
+            raise Unsupported("a list of one level")
+        return entries, [below for page in pages for below in page.prefixes], pages[0].revision
+
+    def transact(
+        self,
+        conditions: Iterable[Condition],
+        writes: Iterable[objects.Write],
+        *,
+        dry_run: bool = False,
+        request_id: str | None = None,
+        timeout: float | None = None,
+    ) -> Transacted:
+        """Writes objects and keys, all or none, if the conditions hold. Check `succeeded`. WriteFailed names a refused write.
+
+        done = client.transact([lock.guard()], [trireme.write.delete_object(job), trireme.write.put("/jobs/last", "a")])
+        """
+        return transaction.transact(self, conditions, writes, dry_run=dry_run, request_id=request_id, timeout=timeout)
+
+    def atomically(
+        self, decide: Callable[[Transaction], T], guards: Iterable[Condition] = (), *, timeout: float | None = None
+    ) -> tuple[T, int]:
+        """Runs `decide` until its writes commit with all that it has read unchanged. Returns its result, and the revision.
+
+        GuardFailed if a guard does not hold. `decide` can run several times, so it should have no other effects.
+
+        def increment(tx):
+            entry = tx.get("/counter")
+            tx.write(trireme.write.put("/counter", str(int(entry.value) + 1 if entry else 1)))
+
+        client.atomically(increment, [lock.guard()])
+        """
+        return transaction.atomically(self, decide, list(guards), self.timeout if timeout is None else timeout)
+
+    def mirror(self, prefix: str | bytes, *, timeout: float | None = None) -> Mirror[bytes, store.Entry]:
+        """A local copy of the entries with a prefix. It has the present ones when this returns."""
+        return Mirror(self, keys_source(encoded(prefix)), timeout)
+
+    def mirror_objects(
+        self, target: objects.ObjectRef, label_selector: str = "", field_selector: str = "", *, timeout: float | None = None
+    ) -> Mirror[str, Any]:
+        """As `mirror`, for a collection. Its keys are NAMESPACE/NAME, or NAME for a cluster-wide kind."""
+        return Mirror(self, objects_source(target, label_selector, field_selector), timeout)
+
+    def lead(self, name: str | bytes, value: str | bytes, work: Callable[[Lock], T], ttl_seconds: int = 10) -> T:
+        """Campaigns, runs `work` while it leads, and campaigns again after each loss.
+
+        At a loss, `lock.wait` returns True, and the calls and watches of this thread raise Cancelled.
+        If `work` ends while it still leads, this resigns, and passes on its result or error.
+        """
+        return leadership.lead(self, name, value, work, ttl_seconds)
+
     def txn(self, /, request_id: str | None = None, *, timeout: float | None = None, **fields: Any) -> store.TxnResponse:
         """A transaction with the fields of TxnRequest."""
         return self.call("Store/Txn", store.TxnRequest(**fields), request_id, timeout=timeout)
@@ -63,13 +122,22 @@ class Client(Connection):
         lease: int = 0,
         mod_revision: int | None = None,
         *,
+        ttl_seconds: int | None = None,
         request_id: str | None = None,
         timeout: float | None = None,
     ) -> int | None:
-        """Returns the revision, or None if the key does not have `mod_revision`. A missing key has 0."""
+        """Returns the revision, or None if the key does not have `mod_revision`. A missing key has 0.
+
+        With `ttl_seconds`, the key gets a lease of its own, and is deleted after that time.
+        """
+        if ttl_seconds is not None and lease:
+            raise ValueError("give either a lease or ttl_seconds")
         compares = [] if mod_revision is None else [{"keys": {"start": encoded(key)}, "mod_revision": mod_revision}]
-        put = {"key": encoded(key), "value": encoded(value), "lease": lease}
-        response = self.txn(request_id, timeout=timeout, compares=compares, then=[{"put": put}])
+        request = store.TxnRequest(compares=compares, then=[{"put": {"key": encoded(key), "value": encoded(value), "lease": lease}}])
+        if ttl_seconds is None:
+            response = self.call("Store/Txn", request, request_id, timeout=timeout)
+        else:
+            response = self._put_with_ttl(request, ttl_seconds, request_id, self.timeout if timeout is None else timeout)
         return int(response.revision) if response.succeeded else None
 
     def delete(self, key: str | bytes, *, request_id: str | None = None, timeout: float | None = None) -> bool:
@@ -176,6 +244,20 @@ class Client(Connection):
 
         cancellation = Cancellation()
         return Watch(self._resume("Objects/Watch", request, read, cancellation), cancellation)
+
+    def _put_with_ttl(self, request: store.TxnRequest, ttl_seconds: int, request_id: str | None, timeout: float) -> store.TxnResponse:
+        """The grant's id follows from the put's, so that a resend gets the same lease, and is the same request."""
+        deadline = time.monotonic() + timeout
+        call = self.call if request_id else self._call
+        put_id = request_id or uuid.uuid4().hex
+        try:
+            lease = call("Store/GrantLease", store.GrantLeaseRequest(ttl_seconds=ttl_seconds), f"{put_id}/lease", timeout=timeout)
+        except OutcomeUnknown as error:
+            if request_id:
+                raise OutcomeUnknown("no master confirmed its lease", request_id) from error
+            raise TimedOut("no master confirmed the key's lease") from error
+        request.then[0].put.lease = lease.id
+        return call("Store/Txn", request, put_id, timeout=deadline - time.monotonic())
 
     def _object(self, method: str, request: Any, request_id: str | None, timeout: float | None) -> Any:
         response = self.call(f"Objects/{method}", request, request_id, timeout=timeout)

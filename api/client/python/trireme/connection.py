@@ -114,7 +114,7 @@ class Connection:
             return self._call(method, request, request_id, timeout=timeout)
         except (grpc.RpcError, OSError) as error:
             # An earlier call may have had the caller's id, and only a master can tell.
-            if request_id and is_write(method) and (isinstance(error, OSError) or is_transient(error)):
+            if request_id and is_write(method, request) and (isinstance(error, OSError) or is_transient(error)):
                 raise OutcomeUnknown(str(error), request_id) from error
             raise
 
@@ -123,7 +123,7 @@ class Connection:
         if timeout <= 0:
             raise TimedOut("the timeout passed before the call")
 
-        key = (request_id or uuid.uuid4().hex) if is_write(method) else ""
+        key = (request_id or uuid.uuid4().hex) if is_write(method, request) else ""
         size = request.ByteSize()
         with self._lock:
             call = Call(self._failover, time.monotonic(), method, key, size, timeout)

@@ -66,3 +66,39 @@ class SessionEnded(Exception):
 
 class LockLost(Exception):
     """Another client deleted the key with which this one waited for a lock."""
+
+
+class GuardFailed(Exception):
+    """A guard of `atomically` does not hold: for example, its lock is lost. Nothing was written."""
+
+
+class Unsupported(LocalError):
+    """The masters are too old for the call."""
+
+    _code = grpc.StatusCode.UNIMPLEMENTED
+
+    def __str__(self) -> str:
+        return f"{self.args[0]} needs masters of a release after 0.6.0"
+
+
+class WriteFailed(grpc.RpcError):
+    """A master has refused the write of a transaction at `index`, from 0. Nothing was written."""
+
+    def __init__(self, index: int, code: grpc.StatusCode, details: str, metadata: tuple[tuple[str, ...], ...]) -> None:
+        super().__init__(index, code, details, metadata)
+        self.index = index
+        self._code = code
+        self._details = details
+        self._metadata = metadata
+
+    def __str__(self) -> str:
+        return f"the write at index {self.index} has failed: {self._details}"
+
+    def code(self) -> grpc.StatusCode:
+        return self._code
+
+    def details(self) -> str:
+        return self._details
+
+    def trailing_metadata(self) -> tuple[tuple[str, ...], ...]:
+        return self._metadata

@@ -17,13 +17,15 @@ import grpc
 
 from .call import PAUSE_SECONDS
 from .cancellation import Cancellation, of_thread
-from .client import Client, encoded
 from .errors import Cancelled, LockLost, OutcomeUnknown, SessionEnded, TimedOut
 from .failover import LOG
+from .messages import encoded
 from .v1 import store_pb2 as store
 
 if TYPE_CHECKING:
     from typing_extensions import Self  # noqa: UP035
+
+    from .client import Client
 
 T = TypeVar("T")
 # Two thirds of the TTL remain for a renewal to find a master that serves.

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, TypeVar
 
-from .cancellation import Cancellation
+from .cancellation import Cancellation, of_thread
+from .errors import Cancelled
 from .transport import can_use_grpc
 
 if TYPE_CHECKING:
@@ -28,9 +29,14 @@ class Watch(Iterator[T]):
         self._cancellation = cancellation
 
     def __next__(self) -> T:
-        if self._cancellation.event.is_set():
-            raise StopIteration
-        return next(self._items)
+        of_work = of_thread()
+        with of_work.register(self._cancellation.cancel):
+            if not self._cancellation.event.is_set():
+                for item in self._items:
+                    return item
+        if of_work.event.is_set():
+            raise Cancelled("its task was cancelled")
+        raise StopIteration
 
     def __enter__(self) -> Self:
         return self
