@@ -47,7 +47,8 @@ def passes(part: str) -> bool:
     os.chdir(work)
     try:
         PARTS[part][0]()
-        variables = {name: value for name, value in os.environ.items() if name in ("PATH", "TRIREME_BIN", "TRIREME_CHAOS")}
+        kept = ("PATH", "TRIREME_BIN", "TRIREME_CHAOS", "TRIREME_SCENARIOS")
+        variables = {name: value for name, value in os.environ.items() if name in kept}
         variables |= {"HOME": work, "TMPDIR": work}
         code = subprocess.call([*ISOLATED, sys.executable, "-Bu", __file__, "--inside", part], env=variables, stdin=subprocess.DEVNULL)
     except OSError:

@@ -3,6 +3,7 @@
 import os
 import shutil
 import sys
+from collections.abc import Container
 from pathlib import Path
 
 from common import TREE, run, tools
@@ -85,7 +86,8 @@ def install_go(url: str) -> None:
     version = "v0.0.0-tree" + run("git", "-C", "repository", "rev-parse", "HEAD^{tree}").strip()
     run("repository/deploy/go-module.sh", ADDRESS, version)
     os.mkdir("go")
-    shutil.copy(DRIVERS / "main.go", "go")
+    for source in DRIVERS.glob("*.go"):
+        shutil.copy(source, "go")
     shutil.copy("repository/api/client/go/go.sum", "go")
     mapping = ["GIT_CONFIG_COUNT=1", f"GIT_CONFIG_KEY_0=url.{url}.insteadOf", f"GIT_CONFIG_VALUE_0=https://{ADDRESS.removesuffix('.git')}"]
     # The dependencies come from Go's cache.
@@ -109,8 +111,8 @@ def install_rust(url: str) -> None:
         shutil.copy(target / "debug" / name, f"rust-{name}")
 
 
-def install() -> None:
+def install(languages: Container[str] = LANGUAGES) -> None:
     url = publish()
-    install_python(url)
-    install_go(url)
-    install_rust(url)
+    for language, install_one in (("python", install_python), ("go", install_go), ("rust", install_rust)):
+        if language in languages:
+            install_one(url)

@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -11,67 +12,27 @@ import subprocess
 import tempfile
 import time
 import unittest
-import uuid
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
-from typing import Any
 
 import packages
 from common import run, wait_for
-from driver import Driver
+from mirrors import Mirrors
 from proxy import Proxy
-
-# The default of `trireme local`. This network namespace has nothing else.
-FRONT_DOOR_PORT = 6440
-# For a call that is meant to time out.
-SHORT_SECONDS = 1.0
-# Longer than the harness waits for an answer: such a call must end for another reason.
-ENDLESS_SECONDS = 3600
-# The sign of life takes up to 2 s to move a client. Pings and a master's readiness take longer than this.
-FAILOVER_SECONDS = 4.5
-
-
-def kubeconfig(changes: dict[str, object]) -> Any:
-    """The administrator's kubeconfig, with other fields for the cluster."""
-    document = json.loads(Path("flat.json").read_text())
-    document["clusters"][0]["cluster"] |= changes
-    return document
-
-
-def save(document: object, encoding: str = "utf-8", directory: str = ".") -> str:
-    path = Path(directory, f"{uuid.uuid4()}.kubeconfig")
-    path.write_text(document if isinstance(document, str) else json.dumps(document), encoding=encoding)
-    return str(path)
-
-
-def members(field: str) -> list[str]:
-    return [member[field] for member in json.loads(run("kubectl", "get", "--raw", "/trireme/cluster"))["members"]]
-
-
-def port_of(address: str) -> int:
-    return int(address.rpartition(":")[2])
-
-
-def followers() -> list[Any]:
-    cluster = json.loads(run("kubectl", "get", "--raw", "/trireme/cluster"))
-    return [member for member in cluster["members"] if not member["report"]["leads"]]
-
-
-@contextmanager
-def cut_from_peers(member: Any) -> Iterator[None]:
-    rule = f"tcp dport {port_of(member['peerAddress'])} drop"
-    run("nft", f"table inet cut {{ chain in {{ type filter hook input priority 0; {rule}; }}; }}")
-    try:
-        yield
-    finally:
-        run("nft", "delete table inet cut")
-        wait_for("all masters", lambda: run("etcdctl", "endpoint", "health") is not None)
-
-
-def put(key: str) -> str:
-    """Returns the revision."""
-    return str(json.loads(run("etcdctl", "put", key, "value", "--write-out=json"))["header"]["revision"])
+from scenario import (
+    ENDLESS_SECONDS,
+    FAILOVER_SECONDS,
+    FRONT_DOOR_PORT,
+    SHORT_SECONDS,
+    Scenario,
+    cut_from_peers,
+    followers,
+    kubeconfig,
+    members,
+    port_of,
+    put,
+    save,
+)
+from transactions import Transactions
 
 
 def sample_kubeconfigs() -> list[tuple[str, str, str]]:
@@ -152,35 +113,7 @@ class Commands(unittest.TestCase):
             self.assertTrue(result.returncode == 0 if "import" in result.args else "insecure-skip-tls-verify" in result.stderr, result)
 
 
-class Scenarios(unittest.TestCase):
-    language = ""
-
-    def setUp(self) -> None:
-        self.name = f"/{uuid.uuid4()}"
-
-    def client(self, **variables: str) -> Driver:
-        driver = Driver(self.language, **variables)
-        self.addCleanup(driver.close)
-        return driver
-
-    def session(self, ttl_seconds: int = ENDLESS_SECONDS, **variables: str) -> Driver:
-        driver = self.client(**variables)
-        self.assertRegex(driver("session", ttl_seconds), r"^\d+$")
-        return driver
-
-    def behind_proxy(self, ttl_seconds: int = ENDLESS_SECONDS) -> tuple[Driver, Proxy]:
-        proxy = Proxy(FRONT_DOOR_PORT)
-        return self.session(ttl_seconds, KUBECONFIG=save(kubeconfig({"proxy-url": proxy.url}))), proxy
-
-    def wait_for_candidates(self, count: int) -> None:
-        wait_for(f"{count} candidates", lambda: len(run("etcdctl", "get", "--prefix", "--keys-only", f"{self.name}/").split()) == count)
-
-    @contextmanager
-    def within_a_failover(self) -> Iterator[None]:
-        begun = time.monotonic()
-        yield
-        self.assertLess(time.monotonic() - begun, FAILOVER_SECONDS)
-
+class Scenarios(Scenario):
     def test_a_call_without_a_connection_is_not_sent(self) -> None:
         closed = self.enterContext(socket.socket())
         closed.bind(("127.0.0.1", 0))
@@ -546,10 +479,25 @@ class Scenarios(unittest.TestCase):
         self.assertIn("proxy-url", self.client(KUBECONFIG=save(kubeconfig({"proxy-url": f"{scheme}://127.0.0.1:1080"}))).connected)
 
 
+def selected() -> list[unittest.TestCase]:
+    """The tests whose LANGUAGE.NAME matches the regular expression TRIREME_SCENARIOS."""
+    classes: list[type[unittest.TestCase]] = [Commands]
+    for language in [*packages.LANGUAGES, "lowest-python"]:
+        classes.append(type(language, (Scenarios, Transactions, Mirrors), {"language": language}))
+    pattern = os.environ.get("TRIREME_SCENARIOS", "")
+    names = unittest.defaultTestLoader.getTestCaseNames
+    tests = [each(name) for each in classes for name in names(each) if re.search(pattern, f"{each.__name__}.{name}")]
+    assert tests, "TRIREME_SCENARIOS matches no test"
+    return tests
+
+
 def install() -> None:
-    packages.install()
-    packages.check_python_builds()
-    packages.install_lowest_python()
+    languages = {type(test).__name__ for test in selected()}
+    # The scripted master needs Python's protos.
+    packages.install(languages | {"python"})
+    if "lowest-python" in languages:
+        packages.check_python_builds()
+        packages.install_lowest_python()
 
 
 def test() -> None:
@@ -557,7 +505,4 @@ def test() -> None:
     os.environ.update(KUBECONFIG="cluster/kubeconfig", ETCDCTL_CACERT="cluster/ca.crt")
     os.environ.update(ETCDCTL_CERT="cluster/admin.crt", ETCDCTL_KEY="cluster/admin.key", ETCDCTL_ENDPOINTS=",".join(members("etcdUrl")))
     Path("flat.json").write_text(run("kubectl", "config", "view", "--raw", "--flatten", "--minify", "--output=json"))
-    suite = unittest.defaultTestLoader.loadTestsFromTestCase(Commands)
-    for language in [*packages.LANGUAGES, "lowest-python"]:
-        suite.addTests(unittest.defaultTestLoader.loadTestsFromTestCase(type(language, (Scenarios,), {"language": language})))
-    assert unittest.TextTestRunner().run(suite).wasSuccessful()
+    assert unittest.TextTestRunner().run(unittest.TestSuite(selected())).wasSuccessful()

@@ -13,6 +13,9 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	client "git.invalid/trireme.git/api/client/go"
 	pb "git.invalid/trireme.git/api/client/go/triremev1"
 )
@@ -23,6 +26,10 @@ type driver struct {
 	lock       *client.Lock
 	nextLeader func() (*pb.Entry, error, bool)
 	nextEvent  func() (*pb.Event, error, bool)
+	view       func(context.Context, uint64) (string, error)
+	changes    func() (string, error)
+	reports    chan string
+	stopLead   func()
 }
 
 func valueOf(leader *pb.Entry, err error) (any, error) {
@@ -126,11 +133,14 @@ func (d *driver) run(ctx context.Context, command, name, argument string) (resul
 	case "next-leader":
 		leader, err, _ := d.nextLeader()
 		return valueOf(leader, err)
+	default:
+		return d.runRecipe(ctx, command, name, argument)
 	}
 	return "ok", err
 }
 
 func describe(result any, err error) any {
+	var failed *client.WriteError
 	switch {
 	case err == nil:
 		return result
@@ -148,6 +158,14 @@ func describe(result any, err error) any {
 		return "held"
 	case errors.Is(err, client.ErrLockLost):
 		return "lock-lost"
+	case errors.Is(err, client.ErrGuardFailed):
+		return "guard-failed"
+	case errors.Is(err, errEmpty):
+		return "empty"
+	case errors.As(err, &failed):
+		return fmt.Sprintf("write-%d:%d", failed.Index, status.Code(err))
+	case status.Code(err) == codes.Unimplemented:
+		return "unimplemented"
 	}
 	return fmt.Sprintf("error: %q", err)
 }

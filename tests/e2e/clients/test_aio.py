@@ -11,7 +11,7 @@ import uuid
 
 import grpc
 import trireme
-from trireme import aio, ref
+from trireme import aio, ref, write
 
 # Far longer than anything takes on a busy machine.
 LIMIT_SECONDS = 60
@@ -48,7 +48,9 @@ class Aio(unittest.IsolatedAsyncioTestCase):
 
     async def test_it_has_every_method_of_the_blocking_library(self):
         session = await self.enterAsyncContext(await self.client.session())
-        for wrapper in (self.client, session, await session.lock(self.name)):
+        mirror = await self.enterAsyncContext(await self.client.mirror(self.name))
+        transaction, _ = await self.client.atomically(lambda tx: asyncio.sleep(0, tx))
+        for wrapper in (self.client, session, await session.lock(self.name), mirror, transaction):
             methods = {name for name, _ in inspect.getmembers(wrapper.blocking, inspect.ismethod) if not name.startswith("_")}
             self.assertEqual(methods - set(dir(wrapper)), set())
 
@@ -113,6 +115,67 @@ class Aio(unittest.IsolatedAsyncioTestCase):
         ends = asyncio.gather(session.wait(), lock.wait())
         await session.close()
         self.assertEqual(await ends, [True, True])
+
+    async def test_a_mirror_has_the_programs_own_transactions(self):
+        target = ref("v1", "configmaps", "default", f"o{self.name[1:]}")
+
+        async def increment(tx):
+            entry, found = await asyncio.gather(tx.get(self.name), tx.get_object(target))
+            count = str(int(entry.value) + 1 if entry else 1)
+            body = {"metadata": {"name": target.name}, "data": {"count": count}}
+            tx.write(write.put(self.name, count), (write.patch_object if found else write.create_object)(target, body))
+            return count
+
+        keys = await self.enterAsyncContext(await self.client.mirror(self.name))
+        objects = await self.enterAsyncContext(await self.client.mirror_objects(target))
+        updates = keys.changes()
+        before = (await anext(updates)).view
+        await self.give_up(anext(updates))
+        counts, revisions = zip(*await asyncio.gather(*(self.client.atomically(increment) for _ in range(5))), strict=True)
+        self.assertCountEqual(counts, "12345")
+        self.assertEqual((await keys.wait_for(max(revisions)))[self.name].value, b"5")
+        self.assertEqual((await objects.wait_for(max(revisions)))[f"default/{target.name}"]["data"], {"count": "5"})
+        self.assertEqual(([change.old for change in (await anext(updates)).changes], len(before)), ([None], 0))
+
+        await self.give_up(keys.wait_for(1 << 50))
+        keys.close()
+        self.assertEqual([update async for update in updates if not update.changes], [])
+        await self.until_no_job_runs()
+
+    async def test_a_cancelled_decision_writes_nothing(self):
+        async def decide(tx):
+            tx.write(write.put(self.name, "v"))
+            await asyncio.Future()
+
+        await self.give_up(self.client.atomically(decide))
+        await self.until_no_job_runs()
+        self.assertIsNone(await self.client.get(self.name))
+
+    async def test_work_is_cancelled_at_a_loss_and_with_its_lead(self):
+        reports = asyncio.Queue()
+
+        async def work(lock):
+            reports.put_nowait(lock.key)
+            try:
+                await asyncio.Future()
+            finally:
+                # Its cleanup may make calls, and comes before the resignation.
+                reports.put_nowait((await self.client.transact([lock.guard()], [])).succeeded)
+
+        leading = asyncio.ensure_future(self.client.lead(self.name, "a", work, 600))
+        await self.client.delete(await reports.get())
+        self.assertIs(await reports.get(), False)
+        self.assertEqual(await reports.get(), (await self.client.leader(self.name)).key)
+        leading.cancel()
+        with self.assertRaises(asyncio.CancelledError):
+            await leading
+        self.assertEqual((reports.get_nowait(), await self.client.leader(self.name)), (True, None))
+
+    async def test_lead_passes_on_the_result_or_the_error_of_its_work(self):
+        self.assertEqual(await self.client.lead(self.name, "a", lambda _: asyncio.sleep(0, "done")), "done")
+        with self.assertRaises(grpc.RpcError) as refusal:
+            await self.client.lead(self.name, "a", lambda _: self.client.get_object(ref("v1", "configmaps", "default", "absent")))
+        self.assertEqual(refusal.exception.code(), grpc.StatusCode.NOT_FOUND)
 
 
 if __name__ == "__main__":
