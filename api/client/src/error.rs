@@ -2,6 +2,7 @@
 
 use std::error::Error as _;
 use std::io;
+use std::str::FromStr;
 use std::sync::Arc;
 
 use tonic::{Code, Status};
@@ -13,6 +14,17 @@ pub enum Error {
     /// A master refused the call with this status.
     #[error("{}", .0.message())]
     Refused(Box<Status>),
+    /// A master refused one write of a transaction, so that none was made.
+    #[error("write {index} of the transaction failed: {}", .status.message())]
+    WriteFailed {
+        /// The write's place in the transaction, from 0.
+        index: usize,
+        /// The refusal, as the write's own call would get it.
+        status: Box<Status>,
+    },
+    /// A guard of [`crate::Client::atomically`] does not hold; nothing was changed.
+    #[error("a guard of the transaction does not hold")]
+    GuardFailed,
     /// The revision is compacted: list again.
     #[error("revisions below {floor} are compacted")]
     Compacted {
@@ -49,7 +61,7 @@ impl Error {
     /// The gRPC code, when a master gave one.
     pub fn code(&self) -> Option<Code> {
         match self {
-            Self::Refused(status) => Some(status.code()),
+            Self::Refused(status) | Self::WriteFailed { status, .. } => Some(status.code()),
             Self::Compacted { .. } => Some(Code::OutOfRange),
             _ => None,
         }
@@ -61,12 +73,30 @@ impl From<Status> for Error {
         if is_from_transport(&status) {
             return Self::Unreachable(status.message().to_owned());
         }
-        let floor = status.metadata().get("trireme-compacted-revision");
-        match floor.and_then(|floor| floor.to_str().ok()?.parse().ok()) {
+        if let Some(index) = number(&status, "trireme-write") {
+            return Self::WriteFailed { index, status: Box::new(status) };
+        }
+        match number(&status, "trireme-compacted-revision") {
             Some(floor) => Self::Compacted { floor },
             None => Self::Refused(Box::new(status)),
         }
     }
+}
+
+fn number<T: FromStr>(status: &Status, metadata: &str) -> Option<T> {
+    status.metadata().get(metadata)?.to_str().ok()?.parse().ok()
+}
+
+/// The status of a master whose release lacks a feature, which is named in the plural.
+pub(crate) fn old_master(feature: &str) -> Status {
+    Status::unimplemented(format!(
+        "the master's release has no {feature}; upgrade all masters to a release after 0.6.0"
+    ))
+}
+
+/// Whether a master does not know the call. The API's own refusals say that nothing was applied.
+pub(crate) fn is_unknown_call(status: &Status) -> bool {
+    status.code() == Code::Unimplemented && !was_not_applied(status)
 }
 
 /// The status that stands in for the response of a silent master.

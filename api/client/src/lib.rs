@@ -21,7 +21,10 @@
 //! ```
 //!
 //! [`Client::lock`] holds a lock, and [`Client::campaign`] leads an election. A [`Session`] holds
-//! several with one lease.
+//! several with one lease. [`Client::lead`] campaigns again after each loss.
+//!
+//! [`Client::transact`] writes objects and keys together, and [`Client::atomically`] repeats that
+//! until its reads are unchanged. A [`Mirror`] is a cache that shows only whole transactions.
 
 #![warn(missing_docs)]
 
@@ -32,30 +35,39 @@ mod config;
 mod election;
 mod error;
 mod freshness;
+mod leadership;
+mod level;
 mod list;
 mod lock;
 mod lock_queue;
 mod maintenance;
 mod masters;
+mod mirror;
 mod objects;
 mod session;
 mod store;
 mod store_service;
 mod text_file;
+mod transactions;
 mod unverified_tls;
 mod watch;
 
 pub use api_proto::v1;
+pub use bytes::Bytes;
 pub use certificates::Tls;
 pub use config::{Config, Options, Token};
 pub use election::LeaderWatch;
 pub use error::Error;
 pub use freshness::Freshness;
+pub use leadership::Leadership;
+pub use level::Level;
 pub use list::List;
 pub use lock::Lock;
 pub use maintenance::Backup;
 pub use masters::Client;
+pub use mirror::{Change, Changes, Mirror, Update, View};
 pub use objects::ObjectWatch;
 pub use session::Session;
+pub use transactions::{Transaction, condition, write};
 pub use unverified_tls::{probe_tls, unverified_tls};
 pub use watch::Watch;

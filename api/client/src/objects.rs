@@ -12,7 +12,8 @@ use crate::error::may_resume;
 use crate::masters::{ANSWER_BYTES_MAX, Backoff, Connection, Masters, RetryPolicy};
 use crate::{Client, Error};
 
-fn objects(channel: Channel) -> ObjectsClient<Channel> {
+/// The service on one connection.
+pub(crate) fn objects_client(channel: Channel) -> ObjectsClient<Channel> {
     ObjectsClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
@@ -22,7 +23,7 @@ impl Client {
     /// # Errors
     /// What the API refuses, and when no master answers.
     pub async fn get_object(&self, request: v1::GetObjectRequest) -> Result<v1::Object, Error> {
-        let send = |channel, request| async move { objects(channel).get(request).await };
+        let send = |channel, request| async move { objects_client(channel).get(request).await };
         self.masters.call(RetryPolicy::Read, request, send).await
     }
 
@@ -34,7 +35,7 @@ impl Client {
         &self,
         request: v1::ListObjectsRequest,
     ) -> Result<v1::ObjectList, Error> {
-        let send = |channel, request| async move { objects(channel).list(request).await };
+        let send = |channel, request| async move { objects_client(channel).list(request).await };
         self.masters.call(RetryPolicy::Read, request, send).await
     }
 
@@ -43,7 +44,7 @@ impl Client {
     /// # Errors
     /// What the API refuses, and when no master answers.
     pub async fn history(&self, request: v1::HistoryRequest) -> Result<v1::HistoryPage, Error> {
-        let send = |channel, request| async move { objects(channel).history(request).await };
+        let send = |channel, request| async move { objects_client(channel).history(request).await };
         self.masters.call(RetryPolicy::Read, request, send).await
     }
 
@@ -55,7 +56,8 @@ impl Client {
         &self,
         request: v1::HistorySelector,
     ) -> Result<v1::PurgeHistoryResponse, Error> {
-        let send = |channel, request| async move { objects(channel).purge_history(request).await };
+        let send =
+            |channel, request| async move { objects_client(channel).purge_history(request).await };
         self.masters.call(RetryPolicy::Always, request, send).await
     }
 
@@ -68,7 +70,7 @@ impl Client {
         &self,
         request: v1::WriteObjectRequest,
     ) -> Result<v1::Object, Error> {
-        let send = |channel, request| async move { objects(channel).create(request).await };
+        let send = |channel, request| async move { objects_client(channel).create(request).await };
         self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
@@ -81,7 +83,7 @@ impl Client {
         &self,
         request: v1::WriteObjectRequest,
     ) -> Result<v1::Object, Error> {
-        let send = |channel, request| async move { objects(channel).update(request).await };
+        let send = |channel, request| async move { objects_client(channel).update(request).await };
         self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
@@ -91,7 +93,7 @@ impl Client {
     /// What the API refuses; [`Error::OutcomeUnknown`] when no master has told the outcome by the
     /// deadline.
     pub async fn patch_object(&self, request: v1::PatchObjectRequest) -> Result<v1::Object, Error> {
-        let send = |channel, request| async move { objects(channel).patch(request).await };
+        let send = |channel, request| async move { objects_client(channel).patch(request).await };
         self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
@@ -104,7 +106,7 @@ impl Client {
         &self,
         request: v1::DeleteObjectRequest,
     ) -> Result<v1::Object, Error> {
-        let send = |channel, request| async move { objects(channel).delete(request).await };
+        let send = |channel, request| async move { objects_client(channel).delete(request).await };
         self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
@@ -116,8 +118,9 @@ impl Client {
         &self,
         request: v1::DeleteCollectionRequest,
     ) -> Result<v1::DeleteCollectionResponse, Error> {
-        let send =
-            |channel, request| async move { objects(channel).delete_collection(request).await };
+        let send = |channel, request| async move {
+            objects_client(channel).delete_collection(request).await
+        };
         self.masters.call(RetryPolicy::ObjectWrite, request, send).await
     }
 
@@ -126,7 +129,8 @@ impl Client {
     /// # Errors
     /// When no master answers.
     pub async fn discover(&self) -> Result<v1::DiscoverResponse, Error> {
-        let send = |channel, request| async move { objects(channel).discover(request).await };
+        let send =
+            |channel, request| async move { objects_client(channel).discover(request).await };
         self.masters.call(RetryPolicy::Read, v1::DiscoverRequest {}, send).await
     }
 
@@ -209,7 +213,7 @@ impl ObjectWatch {
             closed => {
                 self.connection = failover.current();
                 let request = self.masters.request(self.request.clone())?;
-                let mut objects = objects(self.connection.channel());
+                let mut objects = objects_client(self.connection.channel());
                 let opened = failover.unless_silent(&self.connection, objects.watch(request));
                 closed.insert(opened.await?.into_inner())
             }

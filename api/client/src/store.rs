@@ -4,12 +4,8 @@ use api_proto::v1;
 use bytes::Bytes;
 
 use crate::masters::RetryPolicy;
-use crate::store_service::{self, store_client};
+use crate::store_service::{self, single_key, store_client};
 use crate::{Client, Error, Freshness, List, Watch};
-
-fn single_key(key: Bytes) -> v1::KeyRange {
-    v1::KeyRange { start: key, end: None }
-}
 
 /// Masters cut a range without a limit to gRPC's default message size. This client takes larger
 /// messages, so it sets the largest limit.
@@ -70,9 +66,37 @@ impl Client {
     /// # Errors
     /// As [`Client::txn`].
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<u64, Error> {
-        let put = v1::op::Op::Put(v1::PutOp { key: key.into(), value: value.into(), lease: 0 });
-        let txn = v1::TxnRequest { then: vec![v1::Op { op: Some(put) }], ..Default::default() };
-        Ok(self.txn(txn).await?.revision)
+        self.send_put(v1::PutOp { key: key.into(), value: value.into(), lease: 0 }).await
+    }
+
+    /// As [`Client::put`], for a key that is deleted after this time unless it is written again.
+    /// Each call creates a lease.
+    ///
+    /// # Errors
+    /// As [`Client::txn`].
+    pub async fn put_with_ttl(
+        &self,
+        key: impl Into<Bytes>,
+        value: impl Into<Bytes>,
+        ttl_seconds: i64,
+    ) -> Result<u64, Error> {
+        let deadline = self.masters.deadline();
+        // A resend must get the same lease, or its put would be another request.
+        let grant_id = self.masters.request_id().map(|id| format!("{id}/lease"));
+        let granting = self.with_request_id(grant_id.as_deref().unwrap_or_default())?;
+        let lease = match granting.grant_lease(ttl_seconds).await {
+            Err(Error::OutcomeUnknown(cause)) if grant_id.is_none() => {
+                return Err(self.masters.timeout_error(cause));
+            }
+            granted => granted?.id,
+        };
+        let put = v1::PutOp { key: key.into(), value: value.into(), lease };
+        self.until(deadline).send_put(put).await
+    }
+
+    async fn send_put(&self, put: v1::PutOp) -> Result<u64, Error> {
+        let then = vec![v1::Op { op: Some(v1::op::Op::Put(put)) }];
+        Ok(self.txn(v1::TxnRequest { then, ..Default::default() }).await?.revision)
     }
 
     /// Writes a key if its last change has this revision, or with 0 if it does not exist. Returns

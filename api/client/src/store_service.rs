@@ -14,6 +14,11 @@ pub(crate) fn store_client(channel: Channel) -> StoreClient<Channel> {
         .max_encoding_message_size(ANSWER_BYTES_MAX)
 }
 
+/// One key.
+pub(crate) fn single_key(key: Bytes) -> v1::KeyRange {
+    v1::KeyRange { start: key, end: None }
+}
+
 /// The keys with a prefix.
 pub(crate) fn prefix(prefix: impl Into<Bytes>) -> v1::KeyRange {
     v1::KeyRange { start: prefix.into(), end: Some(v1::key_range::End::Prefix(true)) }

@@ -400,7 +400,7 @@ impl<'a> Call<'a> {
         } else if is_from_transport(&last) {
             self.masters.timeout_error(message)
         } else {
-            Error::Refused(Box::new(last))
+            last.into()
         })
     }
 
@@ -432,6 +432,7 @@ fn is_inconclusive(status: &Status) -> bool {
         Code::Unauthenticated
             | Code::PermissionDenied
             | Code::Unimplemented
+            | Code::FailedPrecondition
             | Code::Internal
             | Code::ResourceExhausted
     )

@@ -58,7 +58,7 @@ impl Failover {
         })
     }
 
-    pub(super) fn masters(&self) -> usize {
+    pub(crate) fn masters(&self) -> usize {
         self.connectors.len()
     }
 

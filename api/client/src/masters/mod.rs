@@ -135,6 +135,12 @@ impl Client {
         Ok(Self { masters: Arc::new(masters) })
     }
 
+    /// A client for a further step of a call that has this deadline.
+    pub(crate) fn until(&self, deadline: Instant) -> Self {
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        Self { masters: Arc::new(Masters { timeout, ..Masters::clone(&self.masters) }) }
+    }
+
     /// As [`Client::with_request_id`], with an id from [`random_id`].
     pub(crate) fn with_own_request_id(&self, id: &str) -> Self {
         let request_id = id.parse().ok();
@@ -165,7 +171,11 @@ impl Masters {
         Instant::now() + self.timeout
     }
 
-    fn timeout_error(&self, message: String) -> Error {
+    pub(crate) fn request_id(&self) -> Option<&str> {
+        self.request_id.as_ref()?.to_str().ok()
+    }
+
+    pub(crate) fn timeout_error(&self, message: String) -> Error {
         if self.is_callers_timeout { Error::TimedOut(message) } else { Error::Unreachable(message) }
     }
 

@@ -233,6 +233,7 @@ async fn failures_are_retried_with_one_id_or_reported() {
         (WithId, vec![open(Code::Unavailable), open(Code::DeadlineExceeded)], "ok"),
         (WithId, vec![open(Code::Unimplemented)], "refused"),
         (WithId, vec![open(Code::Unavailable), open(Code::Unimplemented)], "unknown"),
+        (WithId, vec![open(Code::Unavailable), open(Code::FailedPrecondition)], "unknown"),
         (WithId, vec![full()], "refused"),
         (WithId, vec![open(Code::Unavailable), full()], "unknown"),
         (WithId, vec![refusal(Code::ResourceExhausted, Some("TooManyRequests"))], "ok"),
