@@ -432,7 +432,7 @@ test_all() {
   step "real containers and their network, on two nodes" tests/machines/main.py test
   step "a restore on an installed machine" tests/machines/main.py lifecycle test_a_lost_machine_returns_with_its_database
   # With the previous release, this seed upgrades five masters one by one, and adds two removed ones again.
-  step "Compose: the manual's steps, and a walk" tests/compose/main.py manual upgrade walk --seed 9
+  step "Compose: the manual's steps, and a walk" tests/compose/main.py manual fleet upgrade walk --seed 9
   step "the tests of the suite's own scripts" tests/suite/unittests.py tests/suite
   wait "$idle"
 

@@ -15,6 +15,7 @@ from pathlib import Path
 
 import chaos
 import engine
+import fleet
 import idle
 import manual
 import registry
@@ -26,7 +27,7 @@ from project import Project
 sys.path.append(str(TREE / "tests/suite"))
 results = importlib.import_module("results")
 
-PARTS = ("manual", "upgrade", "walk", "demo", "idle", "chaos", "registry")
+PARTS = ("manual", "fleet", "upgrade", "walk", "demo", "idle", "chaos", "registry")
 # The shell is the namespace's first process, and reaps orphans.
 ISOLATED = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc", "bash", "-c", '"$@"; exit', "bash"]
 
@@ -56,6 +57,7 @@ def run(parts: list[str], seeds: range) -> bool:
 
     tests: dict[str, Callable[[Project], object]] = {
         "manual": manual.test,
+        **({"fleet": fleet.test} if shutil.which("go") else {}),
         **({"upgrade": upgrade.test} if released else {}),
         **{f"walk --seed {seed}": partial(walk.test, seed, bool(released)) for seed in seeds},
         "demo": lambda _: shell("deploy/docker/demo.sh --clean"),
@@ -93,6 +95,10 @@ def main() -> None:
         results.skip("compose", "docker-compose is older than version 2")
         return
     with tempfile.TemporaryDirectory(prefix="trireme-compose-") as work:
+        if "fleet" in options.parts and shutil.which("go"):
+            fleet.compile_controller(Path(work))
+        elif "fleet" in options.parts:
+            results.skip("compose fleet", "not installed: go")
         kept = ("PATH", "TRIREME_CHAOS", "TRIREME_PREVIOUS", results.VARIABLE)
         variables = {name: value for name, value in os.environ.items() if name in kept}
         variables |= {"HOME": work, "TMPDIR": work, "TRIREME_BIN": str(Path(os.environ["TRIREME_BIN"]).resolve())}

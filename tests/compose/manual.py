@@ -3,7 +3,6 @@
 import json
 from pathlib import Path
 
-import reporter
 import walk
 from commands import TREE, blocks, procedures, shell, wait_for
 from project import MASTERS, Project
@@ -65,12 +64,11 @@ def delete_partly(project: Project, script: str) -> None:
 
 
 def test(project: Project) -> None:
-    start, watch, own_service = blocks((TREE / "docs/start/compose.md").read_text())
+    start, watch = blocks((TREE / "docs/start/compose.md").read_text())
     shell(start)
     project.check(3)
     assert "2 of 3 members answer" in shell(watch)
     project.check(3)
-    reporter.test(project, own_service)
     for heading, scripts in procedures().items():
         if heading in walk.PROCEDURES:
             continue

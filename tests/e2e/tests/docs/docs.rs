@@ -53,8 +53,13 @@ const REPAIRS: [&str; 3] =
 const RUNBOOKS: [&str; 3] =
     ["docs/operate/lost-master.md", "docs/operate/lost-quorum.md", "docs/operate/full-store.md"];
 /// Pages whose blocks marked `docker` are run by tests/compose.
-const WITH_DOCKER: &[&str] =
-    &["README.md", "docs/operate/compose.md", "docs/start/chaos.md", "docs/start/compose.md"];
+const WITH_DOCKER: &[&str] = &[
+    "README.md",
+    "docs/operate/compose.md",
+    "docs/start/chaos.md",
+    "docs/start/compose.md",
+    "docs/start/control-plane.md",
+];
 /// Directories of the clusters that the pages start.
 const CLUSTERS: [&str; 3] = [".trireme", "store", ".restored"];
 
