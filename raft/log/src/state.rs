@@ -160,6 +160,24 @@ impl StateStore {
         root: &Path,
         keyring: Arc<dyn Keyring>,
     ) -> Result<(Self, State, LastApplied), Error> {
+        Self::open_with(root, |db| load(db, keyring, &Snapshot::default()))
+    }
+
+    /// As [`StateStore::open`], right after [`StateStore::replace_closed`] has loaded the state.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn open_verified(
+        root: &Path,
+        verified: VerifiedCheckpoint,
+    ) -> Result<(Self, State, LastApplied), Error> {
+        Self::open_with(root, |_| Ok(verified.0))
+    }
+
+    fn open_with(
+        root: &Path,
+        load: impl FnOnce(&Database) -> Result<Loaded, Error>,
+    ) -> Result<(Self, State, LastApplied), Error> {
         data_directory::make_directory(root)?;
         let number = state_directory::current(root)?;
         state_directory::remove_others(root, number)?;
@@ -167,7 +185,7 @@ impl StateStore {
         data_directory::sync(root)?;
 
         remove_unapplied_tombstones(&db)?;
-        let Loaded { state, applied, window } = load(&db, keyring, &Snapshot::default())?;
+        let Loaded { state, applied, window } = load(&db)?;
         Ok((Self::new(root, db, window), state, applied))
     }
 
@@ -206,9 +224,10 @@ impl StateStore {
         checkpoint: &Path,
         keyring: Arc<dyn Keyring>,
         aside: &Path,
-    ) -> Result<(), Error> {
-        Self::verify(checkpoint, keyring)?;
-        state_directory::replace(root, checkpoint, aside)
+    ) -> Result<VerifiedCheckpoint, Error> {
+        let verified = Self::verify(checkpoint, keyring)?;
+        state_directory::replace(root, checkpoint, aside)?;
+        Ok(verified)
     }
 
     /// What this state lacks since a salvage.

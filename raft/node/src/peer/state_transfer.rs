@@ -41,12 +41,20 @@ pub(crate) struct Wanted {
     pub(crate) entries_min: u64,
     /// Whether it may lack old versions or history.
     pub(crate) accepts_loss: bool,
+    /// Whether the sender may skip its own check of the state. The receiver checks it in any case,
+    /// but only a sender that has checked learns of its damage.
+    pub(crate) accepts_unchecked: bool,
 }
 
 impl Wanted {
     pub(crate) fn request(self, headers: &MessageHeaders, to: u64) -> pb::FetchStateRequest {
-        let Self { entries_min, accepts_loss } = self;
-        pb::FetchStateRequest { header: headers.to(to), entries_min, accepts_loss }
+        let Self { entries_min, accepts_loss, accepts_unchecked } = self;
+        pb::FetchStateRequest {
+            header: headers.to(to),
+            entries_min,
+            accepts_loss,
+            accepts_unchecked,
+        }
     }
 }
 
@@ -205,7 +213,7 @@ impl StateSender {
 
         let (chunks, outgoing) = mpsc::channel(CHUNKS_AHEAD);
         let template = pb::SnapshotChunk { header: headers.to(to), ..Default::default() };
-        let sending = self.clone().stream(template, chunks);
+        let sending = self.clone().stream(template, chunks, !request.accepts_unchecked);
         tokio::spawn(
             sending.unwrap_or_else(move |error| tracing::warn!(to, "sending the state: {error}")),
         );
@@ -216,9 +224,10 @@ impl StateSender {
         self,
         template: pb::SnapshotChunk,
         chunks: mpsc::Sender<pb::SnapshotChunk>,
+        checks: bool,
     ) -> io::Result<()> {
         let generation = self.files.health.readable_generation();
-        let mut prepared = pin!(self.prepare(&chunks));
+        let mut prepared = pin!(self.prepare(&chunks, checks));
         let mut ticks = interval(WAIT_EVERY);
         let prepared = loop {
             tokio::select! {
@@ -242,18 +251,22 @@ impl StateSender {
         read_files(checkpoint, meta, held, template, chunks.clone()).await
     }
 
-    /// Makes a checkpoint, and checks all of it. If it is damaged, this member must learn so: the
-    /// asker may need what a salvage leaves of it.
+    /// Makes a checkpoint, and with `checks` reads all of it. If it is damaged, this member must
+    /// learn so: the asker may need what a salvage leaves of it.
     async fn prepare(
         &self,
         chunks: &mpsc::Sender<pb::SnapshotChunk>,
+        checks: bool,
     ) -> io::Result<(Checkpoint, pb::SnapshotMeta)> {
         let built = self.files.checkpoints.build().await?;
         if chunks.is_closed() {
             return Err(io::Error::other("the member that asked has gone"));
         }
         let checkpoint = built.snapshot;
-        drop(checkpoint.verify_checkpoint(self.files.storage.clone(), self.keyring.clone()).await?);
+        if checks {
+            let storage = self.files.storage.clone();
+            drop(checkpoint.verify_checkpoint(storage, self.keyring.clone()).await?);
+        }
         let files = cached_list(&checkpoint).await?;
         Ok((checkpoint, convert::snapshot_meta_to_pb(&built.meta, files)))
     }

@@ -83,7 +83,8 @@ impl Regain<'_> {
             }
         }
 
-        let wanted = Wanted { entries_min: *entries_min, accepts_loss: true };
+        let mut wanted =
+            Wanted { entries_min: *entries_min, accepts_loss: true, accepts_unchecked: true };
         let mut salvage_at = has_real_files.then(Instant::now);
         let mut own_obstacle = String::new();
         let mut reminded: Option<Instant> = None;
@@ -95,6 +96,7 @@ impl Regain<'_> {
                         Ok(()) => return Ok("another member"),
                         Err(error) => tracing::error!("a member's state is refused: {error}"),
                     }
+                    wanted.accepts_unchecked = false;
                     sleep(ASK_EVERY).await;
                     continue;
                 }
@@ -184,16 +186,18 @@ impl Regain<'_> {
         let config = self.config.clone();
         let environment = self.shared.hooks.environment.clone();
         let path = self.workspace.checkpoint();
-        run_blocking(move || {
+        let verified = run_blocking(move || {
             let keyring = config.keyring.clone();
             let root = config.data_dir.join("state");
             let aside = config.data_dir.join(ASIDE).join("state");
             Ok(match environment {
-                Some(environment) => environment.replace_state(Some(&path), keyring),
-                None => StateStore::replace_closed(&root, &path, keyring, &aside),
+                Some(environment) => environment.replace_state(Some(&path), keyring).map(|()| None),
+                None => StateStore::replace_closed(&root, &path, keyring, &aside).map(Some),
             }?)
         })
-        .await
+        .await?;
+        *self.shared.regained.lock() = verified;
+        Ok(())
     }
 
     /// Checkpoints share their files with the damaged state.

@@ -154,7 +154,7 @@ impl StateRepair {
         }
 
         let membership = self.context.raft.metrics().borrow_watched().membership_config.clone();
-        let wanted = Wanted { entries_min, accepts_loss: false };
+        let wanted = Wanted { entries_min, accepts_loss: false, accepts_unchecked: false };
         let found = search(&self.context.peers, &membership, wanted, &self.workspace, None).await;
         let (have_all_voters_loss, obstacle) = match found {
             Ok(_) => match self.adopt("another member").await {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use raft_log::Identity;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, watch};
@@ -179,6 +179,7 @@ fn shared_parts(hooks: Hooks) -> SharedParts {
         revocations: Revocations::default(),
         hash_history: Arc::default(),
         hooks,
+        regained: Mutex::default(),
     }
 }
 

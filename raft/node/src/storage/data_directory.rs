@@ -4,7 +4,8 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use raft_log::{HeldFiles, Identity, StateStore};
+use parking_lot::Mutex;
+use raft_log::{HeldFiles, Identity, StateStore, VerifiedCheckpoint};
 use raft_membership::Position;
 
 use crate::config::NodeConfig;
@@ -38,6 +39,9 @@ pub(crate) struct SharedParts {
     pub(crate) revocations: Revocations,
     pub(crate) hash_history: Arc<HashHistory>,
     pub(crate) hooks: Hooks,
+    /// The state that a repair has just loaded and moved in. The others may be waiting for this
+    /// member, so it is not read again.
+    pub(crate) regained: Mutex<Option<VerifiedCheckpoint>>,
 }
 
 /// An opened data directory.
@@ -102,6 +106,7 @@ pub(crate) async fn open(
     let keyring = config.keyring.clone();
     let metrics = shared.metrics.clone();
     let pending_writes = shared.pending_writes.clone();
+    let regained = shared.regained.lock().take();
     let Hooks { faults, environment, .. } = shared.hooks.clone();
 
     let apply_faults = faults.clone();
@@ -133,7 +138,7 @@ pub(crate) async fn open(
                 let OpenedStorage { log, recovered, state } = environment.open(keyring.clone())?;
                 Databases { disk: LogDisk::new(log, recovered)?, database: None, loaded: state }
             }
-            None => Databases::open(&directory, keyring.clone(), move || {
+            None => Databases::open(&directory, keyring.clone(), regained, move || {
                 if let Some(faults) = &faults {
                     faults.wait_for_disk(id);
                 }
@@ -192,11 +197,16 @@ impl Databases {
     fn open(
         directory: &Path,
         keyring: Arc<dyn raft_state::Keyring>,
+        regained: Option<VerifiedCheckpoint>,
         before_write: impl Fn() + Send + 'static,
     ) -> io::Result<Self> {
         let (disk, opened) = std::thread::scope(|scope| {
             let log = scope.spawn(|| LogDisk::open(&directory.join("log"), before_write));
-            let opened = StateStore::open(&directory.join("state"), keyring);
+            let root = directory.join("state");
+            let opened = match regained {
+                Some(verified) => StateStore::open_verified(&root, verified),
+                None => StateStore::open(&root, keyring),
+            };
             (log.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), opened)
         });
         let mut database = None;

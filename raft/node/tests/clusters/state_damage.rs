@@ -276,6 +276,23 @@ async fn the_only_sound_state_is_pushed_from_behind_a_closed_port() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_sender_learns_of_its_damage_from_a_member_that_starts() {
+    let mut filled = Filled::start(3, Log::Purged, false).await;
+    filled.cluster.kill(3).await;
+    filled.cluster.kill(2).await;
+    filled.flip(1, "a");
+    filled.flip(2, "b");
+    // Only the memory of 1 has all live data, and nothing else reads its disk.
+    filled.start_together(&[2]).await;
+    for name in LIVE {
+        let snapshot = filled.cluster.node(2).snapshot();
+        assert_eq!(snapshot.get(&key(name)).expect(name).value(), value(name));
+    }
+    assert!(filled.cluster.node(1).metrics().state_repairs.load(Ordering::Relaxed) > 0);
+    filled.cluster.create_one(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_regains_a_state_that_is_ahead_of_its_log() {
     let mut filled = Filled::start(3, Log::Purged, false).await;
     filled.cluster.kill(3).await;
