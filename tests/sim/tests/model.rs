@@ -146,3 +146,18 @@ fn each_scenario_converges_whichever_member_leads() {
         }
     }
 }
+
+#[test]
+fn transactions_over_objects_and_keys_are_the_same_in_every_run() {
+    let alone =
+        PlanOverrides { clients: Some(vec![(row("ledger"), 2)]), ..PlanOverrides::default() };
+    for (overrides, seeds) in [(alone, 1..9), (with_managers(&["ledger", "compaction"]), 1..3)] {
+        for seed in seeds {
+            let run = || WorldKind::Model.run(seed, &overrides, None, 0);
+            let first = run();
+            let replay = WorldKind::Model.command(seed, &overrides);
+            assert_eq!(first.findings, [], "replay it: {replay}");
+            assert_eq!(first.hash, run().hash, "{replay}");
+        }
+    }
+}

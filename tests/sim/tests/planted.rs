@@ -100,3 +100,20 @@ fn worlds_with_managers_find_their_planted_bugs() {
         });
     }
 }
+
+#[test]
+fn each_check_of_the_ledger_finds_its_bug() {
+    let row = ALL.iter().position(|workload| workload.name == "ledger").expect("a workload");
+    let overrides = PlanOverrides { clients: Some(vec![(row, 2)]), ..PlanOverrides::default() };
+    for (bug, property) in [
+        (Bug::TransactionEndsEarly, "readers see whole transactions"),
+        (Bug::TransactionAppliedTwice, "a transfer is applied once"),
+        (Bug::TransactionGuardIgnored, "no deposed leader writes"),
+    ] {
+        let is_found = |seed| {
+            let findings = WorldKind::Model.run(seed, &overrides, Some(bug), 0).findings;
+            findings.iter().any(|finding| finding.property == property)
+        };
+        assert!((1..=MANAGERS_SEEDS_MAX).any(is_found), "{property}: {} is not found", bug.name());
+    }
+}

@@ -30,6 +30,9 @@ impl Checker for AppliedOnce {
                         outcome,
                         Outcome::Txn { .. } | Outcome::LeaseEnded { .. }
                     ));
+                    if matches!(outcome, Outcome::Txn { succeeded: true, .. }) {
+                        effects += stamped.command.object_writes().len();
+                    }
                     self.seen.insert(stamped.id, outcome.clone());
                 }
                 Some(first) if first == outcome || unknown => {}

@@ -9,6 +9,7 @@ mod history;
 mod kube;
 mod lease_time;
 mod leases;
+mod ledger;
 pub mod monitor;
 mod not_applied;
 mod reads;
@@ -40,6 +41,18 @@ pub static ALL: &[Property] = &[
     Property { name: "a stale epoch changes nothing", make: || Box::<epochs::Epochs>::default() },
     Property { name: "rights end at once", make: || Box::<rights::Rights>::default() },
     Property { name: "transactions are atomic", make: || Box::<bank::Bank>::default() },
+    Property {
+        name: "no deposed leader writes",
+        make: || Box::<ledger::fencing::Fencing>::default(),
+    },
+    Property {
+        name: "a transfer is applied once",
+        make: || Box::<ledger::receipts::Receipts>::default(),
+    },
+    Property {
+        name: "readers see whole transactions",
+        make: || Box::<ledger::sums::Sums>::default(),
+    },
     Property { name: "leases end once, in their time", make: || Box::<leases::Leases>::default() },
     Property {
         name: "leases live as long as promised",

@@ -52,7 +52,12 @@ impl Checker for Refusals {
                 (without_authors(&stamped.command), outcome),
                 (Command::Conditional(..), Outcome::Refused(Refusal::PRECONDITION_FAILED))
             );
-            if !writes.is_empty() && !is_by_precondition && (charges.is_empty() || !is_by_quota) {
+            // Its conditions, its request id and other objects can keep a transaction from being done.
+            let is_undone_transaction =
+                matches!(stamped.command.unattributed(), Command::Transaction(_))
+                    && !matches!(outcome, Outcome::Txn { succeeded: true, .. });
+            let is_excused = is_by_precondition || is_undone_transaction;
+            if !writes.is_empty() && !is_excused && (charges.is_empty() || !is_by_quota) {
                 self.check(writes, outcome, violations);
             }
             let revision = match outcome {
@@ -91,7 +96,7 @@ impl Refusals {
             Outcome::Refused(Refusal::StaleEpoch { .. } | Refusal::OutcomeUnknown)
         );
         let fits = match (&expected, outcome) {
-            (None, Outcome::Done { .. }) => true,
+            (None, Outcome::Done { .. } | Outcome::Txn { .. }) => true,
             (Some(expected), Outcome::Refused(refusal)) => expected == refusal || stale,
             _ => stale,
         };

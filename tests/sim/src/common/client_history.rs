@@ -1,6 +1,6 @@
 //! What clients asked for and what they were answered.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use raft_state::object_history::Change;
@@ -72,6 +72,17 @@ pub struct Watch {
     pub items: Vec<WatchItem>,
 }
 
+/// The final answer to a transfer of the workload `ledger`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TransferAnswer {
+    /// It is applied, and ends at this revision.
+    Applied(Revision),
+    /// Its guard does not hold.
+    Unmet,
+    /// It is refused with this status.
+    Refused(String),
+}
+
 /// A lease's holder was told that the lease lives.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseRenewal {
@@ -107,6 +118,10 @@ pub struct ClientHistory {
     pub change_lists: Vec<ChangeList>,
     /// By the watcher's number.
     pub watches: Vec<Watch>,
+    /// Each progress of a watch that a cache may report: none should lie within a transaction.
+    pub cache_versions: BTreeSet<Revision>,
+    /// The answers to transfers, each with its request id.
+    pub transfers: Vec<(String, TransferAnswer)>,
     /// In the order in which they were made.
     pub lease_renewals: Vec<LeaseRenewal>,
     /// By the pod's UID.

@@ -6,6 +6,7 @@ pub mod manager;
 pub mod node;
 pub mod objects;
 mod pod_worker;
+pub mod transaction_client;
 pub mod undo_client;
 pub mod user;
 

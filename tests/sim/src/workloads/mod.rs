@@ -13,6 +13,7 @@ mod history;
 mod holders;
 pub(crate) mod jobs;
 mod leases;
+pub(crate) mod ledger;
 pub(crate) mod objects;
 mod owners;
 pub(crate) mod quotas;
@@ -191,6 +192,13 @@ pub static ALL: &[Workload] = &[
         most: 1,
         needs: Needs::Managers,
         start: dead_node::start,
+    },
+    Workload {
+        name: "ledger",
+        chance_permille: 100,
+        most: 2,
+        needs: Needs::Stores,
+        start: ledger::start,
     },
 ];
 

@@ -17,15 +17,20 @@ pub fn start(cluster: &Arc<Cluster>, rng: &Rng, clients: u64) {
         let mut rng = rng.fork(number);
         let prefixes =
             ["/registry/core/configmaps/", "/registry/core/secrets/", "/registry/", "", "bank/"];
-        let prefix = Bytes::from_static(rng.pick(&prefixes).unwrap_or(&prefixes[0]).as_bytes());
-        let index = cluster.with_history(|history| {
-            history.watches.push(Watch { prefix: prefix.clone(), items: Vec::new() });
-            history.watches.len() - 1
-        });
-        let watcher =
-            Watcher { cluster: cluster.clone(), rng, index, prefix, after: None, rewind: 0 };
-        cluster.spawner.spawn(WORLD, watcher.run());
+        let prefix = *rng.pick(&prefixes).unwrap_or(&prefixes[0]);
+        start_one(cluster, rng, prefix);
     }
+}
+
+/// Starts a watcher of this prefix.
+pub(super) fn start_one(cluster: &Arc<Cluster>, rng: Rng, prefix: &'static str) {
+    let prefix = Bytes::from(prefix);
+    let index = cluster.with_history(|history| {
+        history.watches.push(Watch { prefix: prefix.clone(), items: Vec::new() });
+        history.watches.len() - 1
+    });
+    let watcher = Watcher { cluster: cluster.clone(), rng, index, prefix, after: None, rewind: 0 };
+    cluster.spawner.spawn(WORLD, watcher.run());
 }
 
 struct Watcher {
@@ -85,6 +90,10 @@ impl Watcher {
                     }
                     self.after = self.after.max(Some(batch.progress));
                     self.record(WatchItem::Progress(batch.progress));
+                    if !batch.is_within_transaction {
+                        self.cluster
+                            .with_history(|history| history.cache_versions.insert(batch.progress));
+                    }
                 }
                 Err(error) => return self.refused(self.after.unwrap_or(after), &error),
             }
