@@ -85,6 +85,8 @@ impl<S: Source> Follower<S> {
             pending.extend(batch.events);
             if batch.progress > 0 {
                 self.commit(&mut pending, batch.progress)?;
+                // The next message may be here already. A reader that waits gets this state first.
+                tokio::task::yield_now().await;
             }
         }
     }
