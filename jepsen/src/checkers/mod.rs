@@ -9,6 +9,7 @@ mod deployments;
 mod expectations;
 mod history;
 mod leases;
+mod ledger;
 pub mod linearizable;
 mod locks;
 mod nodes;
@@ -32,6 +33,9 @@ pub static ALL: &[&Checker] = &[
     &set::CHECKER,
     &counters::CHECKER,
     &bank::CHECKER,
+    &ledger::SUMS,
+    &ledger::TRANSFERS,
+    &ledger::FENCING,
     &leases::CHECKER,
     &locks::CHECKER,
     &watches::CHECKER,

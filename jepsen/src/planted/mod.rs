@@ -110,6 +110,24 @@ static SCENARIOS: &[Scenario] = &[
         nemeses: &[],
         length: SHORT,
     },
+    Scenario {
+        bug: Bug::TransactionEndsEarly,
+        workloads: &["ledger"],
+        nemeses: &[],
+        length: SHORT,
+    },
+    Scenario {
+        bug: Bug::TransactionAppliedTwice,
+        workloads: &["ledger"],
+        nemeses: &[],
+        length: SHORT,
+    },
+    Scenario {
+        bug: Bug::TransactionGuardIgnored,
+        workloads: &["ledger"],
+        nemeses: &[],
+        length: SHORT,
+    },
     Scenario { bug: Bug::HistoryMissesWrite, workloads: &["history"], nemeses: &[], length: SHORT },
     Scenario {
         bug: Bug::HistoryKeepsNewVersion,

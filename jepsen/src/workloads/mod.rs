@@ -9,6 +9,7 @@ mod crds;
 mod front_door;
 mod history;
 mod lease;
+pub mod ledger;
 mod lock;
 mod nodes;
 mod object_client;
@@ -41,6 +42,7 @@ pub static ALL: &[&Workload] = &[
     &append::WORKLOAD,
     &counter::WORKLOAD,
     &bank::WORKLOAD,
+    &ledger::WORKLOAD,
     &lease::WORKLOAD,
     &lock::WORKLOAD,
     &restore::WORKLOAD,

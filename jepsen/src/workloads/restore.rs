@@ -11,6 +11,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
+use super::ledger;
 use super::workload::Workload;
 use crate::common::history::{Call, End};
 use crate::round::Round;
@@ -179,6 +180,7 @@ async fn restore(round: &Round, f: &'static str, input: Value, at: Option<String
         })
         .await??;
         let list = cluster.client(0).await?.get(SECRETS).await?.success()?;
+        ledger::audit_restored(round, cluster.dir()).boxed().await?;
         anyhow::Ok(
             json!({"position": summary["fromRevision"], "refused": summary["refused"], "content": content(&list)}),
         )
