@@ -42,6 +42,8 @@ enum Benchmark {
     /// The history of objects: a write with and without it, bytes for each version, reads of a
     /// large one.
     History(api::history::Args),
+    /// The CPU time of ten writes in a transaction, beside that of ten calls.
+    Transactions(api::transactions::Args),
     /// Does nothing: a release needs no linker script.
     #[command(hide = true)]
     CodeOrder {
@@ -77,6 +79,7 @@ async fn run(benchmark: Benchmark) -> anyhow::Result<()> {
         Benchmark::Rolling(args) => rolling::run(args).await,
         Benchmark::Instructions(args) => api::instructions::run(args).await,
         Benchmark::History(args) => api::history::run(args).await,
+        Benchmark::Transactions(args) => api::transactions::run(args).await,
         Benchmark::CodeOrder { .. } => {
             println!("code-order has nothing to do: releases are linked without a linker script");
             Ok(())

@@ -56,6 +56,11 @@ fn history_benchmark_reads_the_past() {
 }
 
 #[test]
+fn transactions_benchmark_has_each_verb() {
+    check(&["transactions", "--transactions=1", "--clients=2"], &["Create", "Patch", "Delete"]);
+}
+
+#[test]
 fn store_benchmark_runs_without_etcd() {
     check(
         &["store", "--alone", "--seconds=0.05", "--only=put, 100 on 4"],

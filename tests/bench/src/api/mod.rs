@@ -12,6 +12,7 @@ mod measured_api;
 mod stages;
 mod table;
 mod tenant;
+pub mod transactions;
 mod watches;
 
 use std::path::Path;
