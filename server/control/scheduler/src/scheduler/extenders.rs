@@ -45,12 +45,12 @@ impl Scheduler {
         &mut self,
         failure: Failure,
         candidates: Vec<Preemption>,
-        rejecting: PluginSet,
+        rejecting: Option<PluginSet>,
     ) {
         let extenders =
             self.config.extenders_for(&failure.pod, |extender| !extender.preempt_verb.is_empty());
         if extenders.is_empty() {
-            return self.preempt_best_candidate(failure, candidates, Some(rejecting));
+            return self.preempt_best_candidate(failure, candidates, rejecting);
         }
         let args = ExtenderArgs::Preemptions(candidates.clone());
         self.decisions.extender_call =
@@ -125,13 +125,9 @@ impl Scheduler {
 
             let mut diagnosis = Diagnosis::clone(&cycle.diagnose(pod, cluster));
             rejected.into_values().for_each(|reason| diagnosis.add(reason, 1));
-            this.reject(pod, profile, cycle, &diagnosis);
-
             // No event tells when an extender changes its mind: the pod is tried again after its
             // backoff.
-            if this.awaiting_extenders.is_none() {
-                this.queue.fail(pod, None, this.now_us);
-            }
+            this.reject(pod, profile, cycle, &diagnosis, None);
         });
     }
 }

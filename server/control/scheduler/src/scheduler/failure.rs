@@ -14,18 +14,20 @@ use crate::queue::Report;
 const REPORT_INTERVAL_US: i64 = 60_000_000;
 
 impl Scheduler {
-    /// Handles a pod that fits on no node: runs PostFilter, and reports the failure.
+    /// Handles a pod that fits on no node: runs PostFilter, and reports the failure. The pod then
+    /// waits for a hint of the `rejecting` plugins; without them, for its backoff.
     pub(super) fn reject(
         &mut self,
         pod: &Arc<Pod>,
         profile: &Profile,
         cycle: &mut Cycle,
         diagnosis: &Diagnosis,
+        rejecting: Option<PluginSet>,
     ) {
         let nodes = self.cluster.order().len();
         if nodes == 0 {
             let failure = Failure::new(pod, "no nodes available to schedule pods".to_owned());
-            return self.handle_failure(failure, Some(diagnosis.plugins));
+            return self.handle_failure(failure, rejecting);
         }
 
         let mut failure = Failure::new(pod, diagnosis.message(nodes));
@@ -44,10 +46,10 @@ impl Scheduler {
                 failure.releases = requests;
             }
             Some(PostFilterResult::Preempt(candidates)) => {
-                return self.call_extenders_for_victims(failure, candidates, diagnosis.plugins);
+                return self.call_extenders_for_victims(failure, candidates, rejecting);
             }
         }
-        self.handle_failure(failure, Some(diagnosis.plugins));
+        self.handle_failure(failure, rejecting);
     }
 
     pub(super) fn post_filter(

@@ -167,7 +167,7 @@ impl Scheduler {
                 this.commit(assumption);
             } else {
                 let diagnosis = cycle.diagnose(pod, &this.cluster);
-                this.reject(pod, profile, cycle, &diagnosis);
+                this.reject(pod, profile, cycle, &diagnosis, Some(diagnosis.plugins));
             }
         });
     }

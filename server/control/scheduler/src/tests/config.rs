@@ -87,6 +87,24 @@ fn the_advice_of_extenders_is_checked_against_the_cache() {
 }
 
 #[test]
+fn an_extenders_rejection_doubles_the_backoff_once() {
+    let fields = json!({"podMaxBackoffSeconds": 60, "extenders": [{"filterVerb": "f"}]});
+    let mut world = World::configured(&fields, 0);
+    world.pod("a", &cpu(1, 0));
+    let mut calls_s = Vec::new();
+    for now_s in 0..16 {
+        world.now_s = now_s;
+        if world.decide().extender_call.is_some() {
+            calls_s.push(now_s);
+            let rejected = ["n1", "n2", "n3"].map(|node| (node.into(), "no".to_owned())).into();
+            let result = ExtenderResult::Nodes { scores: BTreeMap::new(), rejected };
+            world.finish(Outcome::ExtendersAnswered(Ok(result)));
+        }
+    }
+    assert_eq!(calls_s, [0, 1, 3, 7, 15]);
+}
+
+#[test]
 fn names_of_old_and_new_versions_are_accepted() {
     for (point, name) in [
         ("permit", "GangScheduling"),
