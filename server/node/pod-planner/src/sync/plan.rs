@@ -307,7 +307,7 @@ impl Planner<'_> {
             let why = format!("Container {name} resize requires restart");
             self.propose(Action::Stop { id, grace_s, why, replace: true });
         } else if resize::differs(pod, container.spec, instance)
-            && !resize::of_volumes(pod, observed).any(|volume| volume.shrinks)
+            && !resize::waits_for_volume(pod, observed, container.spec, instance)
         {
             self.propose(Action::Resize(id));
         }

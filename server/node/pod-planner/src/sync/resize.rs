@@ -7,7 +7,7 @@ use api_types::core::{Pod, PodSpec, PodStatus, ResourceRequirements};
 
 use super::observed::{Instance, Observed, Target};
 use crate::spec::containers::{self, ContainerSpec};
-use crate::spec::limits::inherited_limits;
+use crate::spec::limits::{amounts, inherited_limits};
 use crate::spec::volumes::{memory_size, size_limit};
 
 /// A mounted emptyDir in memory.
@@ -123,8 +123,25 @@ pub(super) fn of_volumes<'a>(
     })
 }
 
-/// What a resize waits for. Volumes shrink first, then running instances get their resources, and
-/// then volumes grow. So a volume never holds more than its pod's memory limit allows.
+/// Whether an instance's memory limit falls while a volume has yet to shrink. No other change of
+/// resources can leave a volume larger than its pod's limit.
+pub(super) fn waits_for_volume(
+    granted: &Pod,
+    observed: &Observed,
+    container: &ContainerSpec,
+    instance: &Instance,
+) -> bool {
+    let mut in_force = amounts(instance.resources().limits());
+    in_force.extend(instance.inherited_limits.iter().flat_map(amounts));
+    let before = in_force.get("memory").copied().filter(|bytes| *bytes > 0);
+    let after = observed.container_limits(granted, container).memory_bytes;
+
+    let falls = after.unwrap_or(i64::MAX) < before.unwrap_or(i64::MAX);
+    falls && of_volumes(granted, observed).any(|volume| volume.shrinks)
+}
+
+/// What a resize waits for. Volumes shrink before memory limits fall, and grow after running
+/// instances have their resources. So a volume never holds more than its pod's memory limit allows.
 pub fn in_progress(granted: &Pod, observed: &Observed) -> Option<Target> {
     let is_behind = |instance: &&Instance| {
         instance.alive()

@@ -338,6 +338,19 @@ fn a_memory_volume_that_cannot_shrink_holds_up_the_resize() {
 }
 
 #[test]
+fn a_volume_that_cannot_shrink_holds_up_no_other_resize() {
+    for limits in [json!({"memory": "16Mi"}), json!({"memory": "8Mi", "cpu": "1"})] {
+        let mut world = with_memory_volume();
+        world.pod["spec"]["volumes"][0]["emptyDir"]["sizeLimit"] = json!("1Mi");
+        world.observed.fail(Target::Volume("v".into()), "ResizeError", "full".into(), world.now_us);
+        world.pod["spec"]["containers"][0]["resources"]["limits"] = limits.clone();
+        assert_eq!(world.settle(), "resize:a0", "{limits}");
+        let status = PodStatus::from_json(world.status());
+        assert_eq!(status.conditions().condition("PodResizeInProgress").unwrap().message(), "full");
+    }
+}
+
+#[test]
 fn the_overhead_is_no_part_of_a_pods_own_resources_in_force() {
     let resources =
         |memory: &str| json!({"requests": {"memory": memory}, "limits": {"memory": memory}});
