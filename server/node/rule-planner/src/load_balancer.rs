@@ -30,21 +30,27 @@ pub fn local_endpoints(cluster: &Cluster, service: &Name, node: &str) -> usize {
 /// announces an address while none of these answers. All nodes compute the same order (rendezvous
 /// hashing), so the election needs no master.
 pub fn candidacies(cluster: &Cluster, own_name: &str) -> BTreeMap<Ipv4Addr, Vec<IpAddr>> {
-    let mut all = BTreeMap::new();
+    // The Services that need an endpoint on the announcing node. Several may share an address.
+    let mut local_services = BTreeMap::<_, Vec<_>>::new();
     for name in &cluster.balanced {
         let service = &cluster.services[name];
-        if !service.is_announced {
-            continue;
+        if service.is_announced
+            && let Some(IpAddr::V4(address)) = service.balancer_ips.first()
+        {
+            local_services
+                .entry(address)
+                .or_default()
+                .extend(service.external_local.then_some(name));
         }
-        let Some(IpAddr::V4(address)) = service.balancer_ips.first() else { continue };
+    }
 
-        // With `externalTrafficPolicy: Local`, nodes with endpoints come first.
+    let mut all = BTreeMap::new();
+    for (address, services) in local_services {
         let mut nodes: Vec<_> =
             cluster.nodes().filter(|(_, node)| node.takes_external_traffic).collect();
         nodes.sort_by_cached_key(|(node, _)| {
-            let lacks_endpoints =
-                service.external_local && local_endpoints(cluster, name, node) == 0;
-            (lacks_endpoints, xxh3_64(format!("{address} {node}").as_bytes()))
+            let unserved = services.iter().filter(|name| local_endpoints(cluster, name, node) == 0);
+            (unserved.count(), xxh3_64(format!("{address} {node}").as_bytes()))
         });
 
         if let Some(rank) = nodes.iter().position(|(node, _)| *node == own_name) {

@@ -1,5 +1,5 @@
 //! The cluster's DNS records, as Kubernetes' specification of DNS-based service discovery defines
-//! them.
+//! them, and the nodes' names, as k3s serves them.
 //!
 //! Names are in lower case, and relative to the cluster's domain: `web.default.svc`.
 
@@ -25,6 +25,8 @@ pub enum Record {
     Service(u16, String),
     /// PTR.
     Pointer(String),
+    /// PTR, with a node's name, which is absolute.
+    NodePointer(String),
     /// CNAME, with a name that is absolute.
     Alias(String),
     /// TXT.
@@ -108,6 +110,13 @@ fn srv_records(
     records.take(SRV_RECORDS_MAX).collect()
 }
 
+/// The internal addresses of the node with an absolute name; `None` when no node has it. The host
+/// name in a Node's status does not count: the node could put any name there.
+pub fn node_addresses(cluster: &Cluster, name: &str) -> Option<BTreeSet<Record>> {
+    let addresses = &cluster.node(name)?.addresses;
+    (!addresses.is_empty()).then(|| addresses.iter().copied().map(Record::Address).collect())
+}
+
 /// The PTR records of an address; `None` when it is not the cluster's.
 pub fn reverse(cluster: &Cluster, address: IpAddr) -> Option<BTreeSet<Record>> {
     let mut records = BTreeSet::new();
@@ -120,6 +129,11 @@ pub fn reverse(cluster: &Cluster, address: IpAddr) -> Option<BTreeSet<Record>> {
             .endpoints(name)
             .filter(|endpoint| endpoint.is_ready && endpoint.address == address);
         records.extend(ready.map(|endpoint| Record::Pointer(endpoint_name(name, endpoint))));
+    }
+
+    if records.is_empty() {
+        let owners = cluster.nodes().filter(|(_, node)| node.addresses.contains(&address));
+        records.extend(owners.map(|(name, _)| Record::NodePointer(name.to_owned())));
     }
 
     let mut ranges = cluster.service_ranges().chain(cluster.pod_subnets());

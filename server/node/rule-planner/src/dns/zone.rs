@@ -15,7 +15,7 @@ const TTL_S: u32 = 5;
 /// All targets of an SRV record are equal.
 const SRV_WEIGHT: u16 = 100;
 
-/// The zone of the cluster's domain, and the reverse zones of its addresses.
+/// The zone of the cluster's domain, the nodes' names, and the reverse zones of their addresses.
 pub struct Zone {
     origin: Name,
     soa: Record,
@@ -46,6 +46,11 @@ impl Zone {
         let is_forward = self.origin.zone_of(&query.name);
         let found = if is_forward {
             self.lookup(cluster, &query.name)
+        } else if matches!(query.query_type, RecordType::A | RecordType::AAAA)
+            && let Some(addresses) = records::node_addresses(cluster, &dotted(query.name.iter()))
+        {
+            // Other servers may have a node's other records, such as MX.
+            Some(addresses)
         } else {
             // An address outside the cluster is for other servers to answer.
             let records = Self::reverse(cluster, &query.name)?;
@@ -75,12 +80,7 @@ impl Zone {
 
     fn lookup(&self, cluster: &Cluster, name: &Name) -> Option<BTreeSet<Data>> {
         let own_labels = name.iter().take(name.iter().count() - self.origin.iter().count());
-        let relative = own_labels
-            .map(String::from_utf8_lossy)
-            .collect::<Vec<_>>()
-            .join(".")
-            .to_ascii_lowercase();
-        records::lookup(cluster, &relative)
+        records::lookup(cluster, &dotted(own_labels))
     }
 
     fn reverse(cluster: &Cluster, name: &Name) -> Option<BTreeSet<Data>> {
@@ -107,8 +107,14 @@ impl Zone {
                 RData::SRV(SRV::new(0, SRV_WEIGHT, port, below(&self.origin, name)?))
             }
             Data::Pointer(name) => RData::PTR(PTR(below(&self.origin, name)?)),
+            Data::NodePointer(name) => RData::PTR(PTR(below(&Name::root(), name)?)),
             Data::Alias(name) => RData::CNAME(CNAME(below(&Name::root(), name)?)),
             Data::Text(text) => RData::TXT(TXT::try_from(text.to_owned()).ok()?),
         })
     }
+}
+
+/// Labels as a name in lower case, without a final dot.
+fn dotted<'a>(labels: impl Iterator<Item = &'a [u8]>) -> String {
+    labels.map(String::from_utf8_lossy).collect::<Vec<_>>().join(".").to_ascii_lowercase()
 }

@@ -1,7 +1,10 @@
 //! What random clusters do not show.
 
 use api_json::{Value, json};
-use trireme_rule_planner::dns::{self, Record};
+use hickory_proto::op::Query;
+use hickory_proto::rr::RecordType;
+use trireme_rule_planner::dns::{self, Record, Zone};
+use trireme_rule_planner::load_balancer::candidacies;
 use trireme_rule_planner::{
     Attachment, Dataplane, HostPort, Name, Protocol, Resource, next_address,
 };
@@ -279,6 +282,70 @@ fn names_resolve_as_the_specification_says() {
             expected,
             "{address}"
         );
+    }
+}
+
+/// Adds a ready node at 192.0.2.`number`.
+fn add_node(dataplane: &mut Dataplane, name: &str, number: u8) {
+    let addresses = json!([
+        {"type": "InternalIP", "address": format!("192.0.2.{number}")},
+        {"type": "ExternalIP", "address": "203.0.113.1"},
+        {"type": "Hostname", "address": "bank.example"},
+    ]);
+    let status =
+        json!({"addresses": addresses, "conditions": [{"type": "Ready", "status": "True"}]});
+    let spec = json!({"podCIDRs": [format!("10.0.{number}.0/24")]});
+    let node = json!({"metadata": {"name": name}, "spec": spec, "status": status});
+    dataplane.apply(Resource::Nodes, &node);
+}
+
+#[test]
+fn the_names_of_nodes_resolve() {
+    let mut dataplane = new_dataplane();
+    add_node(&mut dataplane, "n1", 1);
+    add_node(&mut dataplane, "n2.example", 2);
+    let zone = Zone::new("cluster.local").unwrap();
+    for (name, kind, expected) in [
+        ("n1.", RecordType::A, Some("No Error: 192.0.2.1")),
+        ("N2.Example.", RecordType::A, Some("No Error: 192.0.2.2")),
+        ("n1.", RecordType::AAAA, Some("No Error: ")),
+        ("2.2.0.192.in-addr.arpa.", RecordType::PTR, Some("No Error: n2.example.")),
+        ("n2.example.", RecordType::MX, None),
+        ("n2.", RecordType::A, None),
+        ("bank.example.", RecordType::A, None),
+        ("1.113.0.203.in-addr.arpa.", RecordType::PTR, None),
+    ] {
+        let query = Query::query(hickory_proto::rr::Name::from_ascii(name).unwrap(), kind);
+        let found = zone.answer(dataplane.cluster(), &query).map(|response| {
+            let data: String = response.answers.iter().map(|it| it.data.to_string()).collect();
+            format!("{}: {data}", response.metadata.response_code)
+        });
+        assert_eq!(found.as_deref(), expected, "{name} {kind}");
+    }
+}
+
+#[test]
+fn a_shared_address_is_announced_where_local_endpoints_are() {
+    for (local, other) in [("a", "b"), ("b", "a")] {
+        for host in ["n1", "n2"] {
+            let mut dataplane = new_dataplane();
+            add_node(&mut dataplane, "n1", 1);
+            add_node(&mut dataplane, "n2", 2);
+            for (name, policy) in [(local, "Local"), (other, "Cluster")] {
+                let metadata = json!({"namespace": "default", "name": name,
+                    "labels": {"kubernetes.io/service-name": name}});
+                let status = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.200"}]},
+                    "conditions": [{"type": "trireme.io/Announced", "status": "True"}]});
+                let spec = json!({"externalTrafficPolicy": policy});
+                let service = json!({"metadata": metadata, "spec": spec, "status": status});
+                dataplane.apply(Resource::Services, &service);
+                let endpoints = json!([{"addresses": ["10.0.1.2"], "nodeName": host}]);
+                let slice = json!({"metadata": metadata, "endpoints": endpoints});
+                dataplane.apply(Resource::EndpointSlices, &slice);
+            }
+            let better: Vec<_> = candidacies(dataplane.cluster(), host).into_values().collect();
+            assert!(matches!(&better[..], [nodes] if nodes.is_empty()), "{local} on {host}");
+        }
     }
 }
 
