@@ -111,6 +111,13 @@ class DualStackOverVxlan(Case):
             self.cluster.shell("lan", f"ip link set {holder} master br0")
         self.eventually(answering, holder)
 
+    def test_two_services_share_an_address(self) -> None:
+        for name, node, protocol, policy in (("a", "n1", "TCP", "Local"), ("b", "n2", "UDP", "Cluster")):
+            self.pod(name, node)
+            self.service(name, type="LoadBalancer", loadBalancerIP="172.31.0.209", externalTrafficPolicy=policy,
+                         ports=[{"protocol": protocol, "port": 53, "targetPort": PORT}])
+        self.eventually(lambda: [self.lan.call("172.31.0.209", 53, kind)[0] for kind in (SOCK_STREAM, SOCK_DGRAM)], ["a", "b"])
+
     def test_an_external_ip_takes_no_port_of_the_cluster(self):
         pod = self.pod("a", "n1", "web")
         ports = [{"name": f"p{port}", "port": port, "targetPort": PORT} for port in (83, 2380)]
@@ -182,7 +189,7 @@ class DualStackOverVxlan(Case):
             f"WEB.{domain}": addresses[:1], f"+tcp web.{domain} AAAA": addresses[1:], f"db.{domain}": [pod.ip],
             f"_tcp._tcp.web.{domain} SRV": [f"0 100 80 web.{domain}"], f"-x {addresses[1]}": [f"web.{domain}"],
             f"away.{domain}": ["far.example.", "192.0.2.1"], "far.example": ["192.0.2.1"], "a.corp.example": ["192.0.2.2"],
-            f"none.{domain}": [], f"many.{domain}": many,
+            f"none.{domain}": [], f"many.{domain}": many, "n2": [self.n2.ip], f"-x {self.n2.ip}": ["n2."],
         }
         for question, answer in answers.items():
             self.eventually(lambda: dig(pod, question), set(answer))
@@ -327,6 +334,9 @@ class HostGateway(Case):
         self.assertEqual(self.balancer_ips("web"), [self.n1.ip])
         self.reaches(self.lan, self.n1.ip, 81, "web")
         self.reaches(self.lan, self.n2.ip, 81, "ingress")
+
+        self.service("media", 32400, type="LoadBalancer", selector={"app": "web"})
+        self.reaches(self.lan, self.n1.ip, 32400, "web")
 
         self.cluster.shell("n1", "nft add table ip other")
         self.cluster.kill("n1")

@@ -5,6 +5,7 @@
 //! manager finds such keys ([`crate::bootstrap::orphaned_allocations`]).
 
 mod allocations;
+mod balancer_ports;
 mod cluster_ip;
 mod node_port;
 mod ranges;

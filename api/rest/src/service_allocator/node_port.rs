@@ -5,6 +5,7 @@ use api_kinds::core::service::{has_health_check, has_node_ports, may_have_node_p
 use api_kinds::{Cause, Reason};
 
 use super::allocations::Allocations;
+use super::balancer_ports;
 use crate::request::Context;
 use crate::{Api, Status};
 
@@ -121,7 +122,7 @@ fn of_other_protocol(ports: &[Value], index: usize) -> Option<u64> {
     (!taken).then_some(number)
 }
 
-/// Allocates the first free node port from a random one on.
+/// Allocates the first free node port from a random one on, and skips the ports of load balancers.
 async fn draw_port(
     api: &Api,
     context: &Context,
@@ -135,9 +136,10 @@ async fn draw_port(
     let snapshot = api.store.snapshot();
     for number in (start..=last).chain(first..start) {
         let key = port_key(number);
-        let is_taken = allocations.contains(&key) || snapshot.get(key.as_bytes()).is_some();
-        if !is_taken && allocate_number(api, context, service, number, allocations).await?.is_none()
-        {
+        let is_taken = allocations.contains(&key)
+            || snapshot.get(key.as_bytes()).is_some()
+            || balancer_ports::is_wanted(&snapshot, service, number);
+        if !is_taken && allocations.add(api, context, key, payload(service)).await? {
             return Ok(number);
         }
     }
@@ -150,8 +152,8 @@ fn port_range(api: &Api) -> (u64, u64) {
     (first.into(), last.into())
 }
 
-/// Allocates one node port, or returns why it cannot be had. One number may serve several protocols
-/// of the same Service.
+/// Allocates a node port that the client names, or returns why it cannot be had. One number may
+/// serve several protocols of the same Service.
 async fn allocate_number(
     api: &Api,
     context: &Context,
@@ -168,6 +170,11 @@ async fn allocate_number(
     let key = port_key(number);
     if allocations.contains(&key) {
         return Ok(None);
+    }
+    if let Some(holder) = balancer_ports::holder(&api.store.snapshot(), service, number) {
+        return Ok(Some(format!(
+            "provided port is already allocated to the load balancer {holder}"
+        )));
     }
     let is_free = allocations.add(api, context, key, payload(service)).await?;
     Ok((!is_free).then(|| "provided port is already allocated".to_owned()))

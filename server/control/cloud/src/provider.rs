@@ -1,6 +1,7 @@
 //! The interface of a cloud. `proto/cloud.proto` is the same interface out of process, and says
 //! what each call means.
 
+use api_types::core::Service;
 use tonic::{Result, Status, async_trait};
 
 pub use self::messages::*;
@@ -23,6 +24,11 @@ pub trait Provider: Send + Sync {
     }
 
     async fn ensure_load_balancer(&self, balancer: LoadBalancer) -> Result<LoadBalancerStatus>;
+
+    /// A warning for each setting of a Service that its load balancer does not follow.
+    fn ignored_settings(&self, _: &Service) -> Vec<String> {
+        Vec::new()
+    }
 
     async fn delete_load_balancer(&self, _: LoadBalancer) -> Result<()> {
         Ok(())

@@ -127,3 +127,41 @@ async fn every_port_of_a_range_is_used() {
         json!({"metadata": {"name": "more"}, "spec": {"type": "NodePort", "ports": [{"port": 1}]}});
     assert!(server.post(SERVICES, &more).await.refusal().2.ends_with("range is full"));
 }
+
+#[tokio::test]
+async fn no_port_of_a_load_balancer_is_drawn() {
+    let first = Server::new().await;
+    let server = first.member(first.store.clone(), |config| config.node_ports = (100, 139)).await;
+    let ports: Value =
+        (100..120).map(|number| json!({"name": format!("p{number}"), "port": number})).collect();
+    let spec = json!({"type": "LoadBalancer", "ports": ports});
+    let mut found = numbers(&create(&server, "media", &spec).await);
+    found.sort_unstable();
+    assert_eq!(found, Vec::from_iter(120..=139));
+
+    let more =
+        json!({"metadata": {"name": "more"}, "spec": {"type": "NodePort", "ports": [{"port": 1}]}});
+    assert!(server.post(SERVICES, &more).await.refusal().2.ends_with("range is full"));
+}
+
+#[tokio::test]
+async fn a_load_balancer_on_the_nodes_keeps_its_port() {
+    let server = Server::new().await;
+    let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]});
+    server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}, "status": status})).await.ok();
+    for (name, number, ip) in [("nodes", 32_400, "192.0.2.1"), ("cloud", 32_401, "198.51.100.1")] {
+        let ports = json!([{"port": number, "nodePort": number - 1000}]);
+        create(&server, name, &json!({"type": "LoadBalancer", "ports": ports})).await;
+        let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": ip}]}}});
+        server.patch(&format!("{SERVICES}/{name}/status"), MERGE, &status).await.ok();
+    }
+
+    let naming =
+        |number: u16| json!({"type": "NodePort", "ports": [{"port": 1, "nodePort": number}]});
+    create(&server, "beside", &naming(32_401)).await;
+    let rival = json!({"metadata": {"name": "rival"}, "spec": naming(32_400)});
+    let (code, _, message) = server.post(SERVICES, &rival).await.refusal();
+    assert!(code == 422 && message.ends_with("the load balancer default/nodes"), "{message}");
+    let own = json!({"spec": {"ports": [{"port": 32_400, "nodePort": 32_400}]}});
+    server.patch(&format!("{SERVICES}/nodes"), MERGE, &own).await.ok();
+}

@@ -31,9 +31,11 @@ pub async fn run(cluster: &Cluster, provider: &dyn Provider) {
 async fn run_services(cluster: &Cluster, provider: &dyn Provider) {
     let mut attempts = Attempts::default();
     let mut set_aside = SetAside::default();
+    let mut warnings = services::Warnings::new();
     loop {
         let revision = cluster.store.snapshot().revision();
-        match services::pass(cluster, provider, &mut attempts, &mut set_aside).await {
+        match services::pass(cluster, provider, &mut attempts, &mut set_aside, &mut warnings).await
+        {
             Some(selections) => wait_for_next_pass(cluster, &selections, revision).await,
             None => {
                 sleep(PAUSE).await;

@@ -1,7 +1,7 @@
 //! The service controller: a load balancer for each Service of that type without a class, and its
 //! addresses in the status.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
 use api_kinds::core::service::{SERVICE, has_health_check};
 use api_kinds::networking::cidr::ANNOUNCED_CONDITION;
@@ -34,12 +34,16 @@ static SLICES: Selection = Selection { kind: &ENDPOINT_SLICE, words: &[SERVICE_N
 /// The load balancer that a Service wants, and the status that it has.
 type Inputs = (Option<LoadBalancer>, ServiceStatus);
 
+/// The warnings about ignored settings that each Service has got, by uid.
+pub type Warnings = HashMap<String, Vec<String>>;
+
 /// Returns the objects that the outcome depends on; `None` when no Service has a load balancer.
 pub async fn pass(
     cluster: &Cluster,
     provider: &dyn Provider,
     attempts: &mut Attempts<Inputs>,
     set_aside: &mut SetAside,
+    warnings: &mut Warnings,
 ) -> Option<Vec<Selection>> {
     attempts.prune();
     let mut services = cluster.list::<Service>(BALANCED_SERVICES, "");
@@ -55,21 +59,45 @@ pub async fn pass(
 
     let mut nodes = cluster.list::<core::Node>(MACHINES, "");
     nodes.retain(|node| node.is_ready() && !node.metadata().labels().contains_key(EXCLUDED));
+    let mut earlier = std::mem::take(warnings);
     for service in services {
-        let work = Box::pin(attempt(cluster, provider, attempts, service.clone(), &nodes));
+        let uid = service.metadata().uid();
+        let mut given = earlier.remove(uid).unwrap_or_default();
+        let work = Box::pin(async {
+            let mut service = service.clone();
+            attempt(cluster, provider, attempts, &mut service, &nodes).await;
+            // Otherwise the status may still be that of an earlier spec.
+            if attempts.answered(uid).is_some() {
+                warn_of_ignored(cluster, provider, &service, &mut given).await;
+            }
+        });
         set_aside.run(cluster, &SERVICE, service.metadata(), work).await;
+        warnings.insert(uid.to_owned(), given);
     }
     Some(selections)
+}
+
+async fn warn_of_ignored(
+    cluster: &Cluster,
+    provider: &dyn Provider,
+    service: &Service,
+    given: &mut Vec<String>,
+) {
+    let ignored = provider.ignored_settings(service);
+    for message in ignored.iter().filter(|message| !given.contains(message)) {
+        cluster.warn(&SERVICE, service.metadata(), "LoadBalancerSettingIgnored", message).await;
+    }
+    *given = ignored;
 }
 
 async fn attempt(
     cluster: &Cluster,
     provider: &dyn Provider,
     attempts: &mut Attempts<Inputs>,
-    mut service: Service,
+    service: &mut Service,
     nodes: &[core::Node],
 ) {
-    let balancer = load_balancer(&service, backends(cluster, &service, nodes));
+    let balancer = load_balancer(service, backends(cluster, service, nodes));
     let is_wanted = service.spec().type_() == Some(ServiceType::LoadBalancer)
         && !service.metadata().deletion_timestamp().is_present();
     let uid = balancer.uid.clone();
@@ -83,9 +111,9 @@ async fn attempt(
         cluster.warn(&SERVICE, service.metadata(), "LoadBalancerConflict", CONFLICT).await;
     } else if attempts.is_due(&uid, &inputs) {
         let result = if is_wanted {
-            ensure(cluster, provider, &mut service, balancer).await
+            ensure(cluster, provider, service, balancer).await
         } else {
-            release(cluster, provider, &mut service, balancer).await
+            release(cluster, provider, service, balancer).await
         };
         // With the status that was just written, so that this write does not count as a change.
         let inputs = (wanted, service.status().clone());

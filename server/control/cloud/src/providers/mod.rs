@@ -33,6 +33,7 @@ impl ProviderChoice {
     ) -> Option<Box<dyn Provider>> {
         match self {
             Self::Local => {
+                let pool = local::Pool(pool);
                 Some(Box::new(local::Local { cluster: cluster.clone(), pool, virtual_address }))
             }
             Self::External => None,

@@ -33,7 +33,7 @@ impl TokenKeys for NoTokens {
     }
 }
 
-/// Objects are named `plural/name`, and live in the namespace `test`.
+/// Objects are named `plural/name`, and live in the namespace `test`, or `plural/namespace/name`.
 struct TestCluster {
     store: Arc<dyn Store>,
     api: Arc<Api>,
@@ -152,7 +152,8 @@ impl Drop for TestCluster {
 fn address(path: &str) -> Address {
     let (plural, name) = path.split_once('/').unwrap();
     let kind = registry::KINDS.iter().find(|kind| kind.plural == plural).unwrap();
-    let namespace = if kind.namespaced() { "test" } else { "" };
+    let default = if kind.namespaced() { "test" } else { "" };
+    let (namespace, name) = name.split_once('/').unwrap_or((default, name));
     Address {
         group: kind.group,
         plural: kind.plural,

@@ -3,13 +3,15 @@
 //!
 //! The Services' statuses are the record of what is taken.
 
+mod pool;
+mod requests;
+
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
-use std::ops::RangeInclusive;
-use std::str::FromStr;
 
+use api_kinds::core::service::SERVICE;
 use api_kinds::networking::CLUSTER_PORTS;
-use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, Family, IpNet};
+use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, Family};
 use api_kinds::pod::POD;
 use api_types::View;
 use api_types::core::{
@@ -17,13 +19,13 @@ use api_types::core::{
 };
 use tonic::{Result, Status, async_trait};
 
+pub use self::pool::{AddressRange, Pool};
 use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::load_balancer_status::Delivery;
 use crate::provider::{LoadBalancer, LoadBalancerStatus, Port, Provider};
 
-/// The ports that no load balancer may take from the machines, beside [`CLUSTER_PORTS`]: ssh and
-/// node ports.
-const RESERVED_PORTS: [RangeInclusive<u16>; 2] = [22..=22, 30000..=32767];
+/// No load balancer may take it from the machines: the administrator would be locked out.
+const SSH_PORT: u16 = 22;
 
 /// Annotation of a Service: with `true`, it serves on the masters' virtual address too.
 const VIRTUAL_ADDRESS: &str = "trireme.io/virtual-address";
@@ -32,30 +34,12 @@ const VIRTUAL_ADDRESS: &str = "trireme.io/virtual-address";
 const SERVES_EXTERNAL_IPS: &str = "trireme.io/serves-external-ips";
 
 static HOST_PORT_PODS: Selection = Selection { kind: &POD, words: &["hostPort"] };
-
-/// A part of the pool: an IPv4 address, `FIRST-LAST`, or the hosts of a CIDR.
-#[derive(Clone, Debug)]
-pub struct AddressRange(RangeInclusive<Ipv4Addr>);
-
-impl FromStr for AddressRange {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (first, last) = text.split_once('-').unwrap_or((text, text));
-        let ends = match text.parse() {
-            Ok(IpNet::V4(range)) => range.hosts().next().zip(range.hosts().next_back()),
-            _ => first.parse().ok().zip(last.parse().ok()),
-        };
-        let range = ends.map(|(first, last)| first..=last).filter(|range| !range.is_empty());
-        range
-            .map(Self)
-            .ok_or("expected IPv4 addresses, as 192.0.2.200-192.0.2.250 or 192.0.2.192/26")
-    }
-}
+static NODE_PORT_SERVICES: Selection =
+    Selection { kind: &SERVICE, words: &["nodePort", "healthCheckNodePort"] };
 
 pub struct Local {
     pub cluster: Cluster,
-    pub pool: Vec<AddressRange>,
+    pub pool: Pool,
     pub virtual_address: Option<Ipv4Addr>,
 }
 
@@ -69,9 +53,10 @@ impl Provider for Local {
         if balancer.nodes.is_empty() {
             return Err(Status::unimplemented("no node runs containers"));
         }
-        let services = self.cluster.list::<Service>(BALANCED_SERVICES, "").into_iter();
-        let (own, others): (Vec<_>, Vec<_>) =
-            services.partition(|service| service.metadata().uid() == balancer.uid);
+        let mut others = self.cluster.list::<Service>(BALANCED_SERVICES, "");
+        let position = others.iter().position(|other| other.metadata().uid() == balancer.uid);
+        let service =
+            others.remove(position.ok_or_else(|| Status::aborted("the Service is gone"))?);
 
         let mut ips = Vec::new();
         let wants_virtual =
@@ -79,12 +64,16 @@ impl Provider for Local {
         if wants_virtual && has_family(&balancer, Family::V4) {
             ips.extend(self.virtual_address.map(|address| address.to_string()));
         }
-        let delivery = if ips.is_empty() && !self.pool.is_empty() {
-            ips.push(self.pool_address(&balancer, &own, &others)?.to_string());
+        let delivery = if ips.is_empty() && self.uses_pool(&service, &others) {
+            if !has_family(&balancer, Family::V4) {
+                let message = "--load-balancer-pool has IPv4 addresses only";
+                return Err(Status::failed_precondition(message));
+            }
+            ips.push(self.pool.choose(&service, &others)?.to_string());
             Delivery::Announced
         } else {
-            let free =
-                free_nodes(&balancer, &own, &others, &self.cluster.list(HOST_PORT_PODS, ""))?;
+            self.check_ports(&balancer, &others)?;
+            let free = free_nodes(&balancer, &service, &self.cluster.list(HOST_PORT_PODS, ""))?;
             let mut nodes = self.cluster.list::<Node>(MACHINES, "");
             nodes.retain(|node| free.contains(node.metadata().name()));
             ips.extend(nodes.iter().flat_map(|node| published_addresses(&balancer, node)));
@@ -96,67 +85,52 @@ impl Provider for Local {
         ips.retain(|ip| seen.insert(ip.clone()));
         Ok(LoadBalancerStatus { ips, hostnames: Vec::new(), delivery: delivery.into() })
     }
+
+    fn ignored_settings(&self, service: &Service) -> Vec<String> {
+        requests::ignored(service, &self.pool)
+    }
 }
 
 impl Local {
-    /// The requested address, else the one that the Service has, else the first free one.
-    fn pool_address(
-        &self,
-        balancer: &LoadBalancer,
-        own: &[Service],
-        others: &[Service],
-    ) -> Result<Ipv4Addr> {
-        if !has_family(balancer, Family::V4) {
-            return Err(Status::failed_precondition(
-                "--load-balancer-pool has IPv4 addresses only",
-            ));
-        }
-
-        let held = |services: &[Service]| -> BTreeSet<Ipv4Addr> {
-            services.iter().flat_map(ingress).filter_map(|point| point.ip().parse().ok()).collect()
+    /// A Service on the nodes' addresses stays there when a pool is set, because its clients know
+    /// these. It moves when it can have its `loadBalancerIP`, or gives up the virtual address.
+    fn uses_pool(&self, service: &Service, others: &[Service]) -> bool {
+        let is_virtual = |point: &LoadBalancerIngress| {
+            self.virtual_address.is_some_and(|address| point.ip().parse() == Ok(address))
         };
-        let taken = held(others);
-        let is_free = |ip: &Ipv4Addr| {
-            !taken.contains(ip) && self.pool.iter().any(|range| range.0.contains(ip))
-        };
+        let stays = is_on_nodes(service)
+            && self.pool.held_by(service).next().is_none()
+            && !ingress(service).iter().any(is_virtual)
+            && self.pool.grant(service.spec().load_balancer_ip(), service, others).is_err();
+        !self.pool.is_empty() && !stays
+    }
 
-        let requested = &balancer.requested_ip;
-        if !requested.is_empty() {
-            let refusal = || {
-                Status::failed_precondition(format!(
-                    "{requested} is not a free address of --load-balancer-pool"
-                ))
-            };
-            return requested.parse().ok().filter(is_free).ok_or_else(refusal);
+    /// Refuses a load balancer if one of its ports is in use on all nodes.
+    fn check_ports(&self, balancer: &LoadBalancer, others: &[Service]) -> Result<()> {
+        let with_node_ports = self.cluster.list::<Service>(NODE_PORT_SERVICES, "");
+        for port in &balancer.ports {
+            let holder = reserved(port)
+                .or_else(|| balancer_on(port, others))
+                .or_else(|| node_port_on(port, &with_node_ports));
+            if let Some(holder) = holder {
+                let Port { port, protocol, .. } = port;
+                return Err(Status::failed_precondition(format!(
+                    "port {port}/{protocol} of the nodes belongs to {holder}: \
+                     use another port, or an address of --load-balancer-pool"
+                )));
+            }
         }
-        let mut candidates =
-            held(own).into_iter().chain(self.pool.iter().flat_map(|range| range.0.clone()));
-        candidates
-            .find(is_free)
-            .ok_or_else(|| Status::resource_exhausted("--load-balancer-pool has no free address"))
+        Ok(())
     }
 }
 
-/// The nodes on which no other Service, and no pod but the Service's own, has one of its ports.
+/// The nodes on which no pod but the Service's own has one of its ports.
 fn free_nodes<'a>(
     balancer: &'a LoadBalancer,
-    own: &[Service],
-    others: &[Service],
+    service: &Service,
     pods: &[Pod],
 ) -> Result<BTreeSet<&'a str>> {
-    for port in &balancer.ports {
-        if let Some(holder) = holder(port, others) {
-            let Port { port, protocol, .. } = port;
-            let message = format!(
-                "port {port}/{protocol} of the nodes belongs to {holder}: see --load-balancer-pool"
-            );
-            return Err(Status::failed_precondition(message));
-        }
-    }
-
-    let rivals = pods.iter().filter(|pod| {
-        has_host_port(pod, balancer) && !own.iter().any(|service| selects(service, pod))
-    });
+    let rivals = pods.iter().filter(|pod| has_host_port(pod, balancer) && !selects(service, pod));
     let taken: BTreeSet<_> = rivals.map(|pod| pod.spec().node_name()).collect();
     let free: BTreeSet<_> = balancer
         .nodes
@@ -212,20 +186,42 @@ fn selects(service: &Service, pod: &Pod) -> bool {
         && selector.iter().all(|(key, value)| pod.metadata().labels().get(key) == Some(value))
 }
 
-/// Who holds a port on the nodes' addresses, in words for a message.
-fn holder(port: &Port, services: &[Service]) -> Option<String> {
-    let mut reserved = RESERVED_PORTS.iter().chain(&CLUSTER_PORTS);
-    if u16::try_from(port.port).is_ok_and(|port| reserved.any(|range| range.contains(&port))) {
-        return Some("the machines".to_owned());
-    }
+/// The holder of a port that no Service gets on the nodes' addresses.
+fn reserved(port: &Port) -> Option<String> {
+    let number = u16::try_from(port.port).ok()?;
+    let is_reserved = number == SSH_PORT || CLUSTER_PORTS.iter().any(|it| it.contains(&number));
+    is_reserved.then(|| "the machines".to_owned())
+}
+
+/// The Service whose load balancer has a port on the nodes' addresses.
+fn balancer_on(port: &Port, services: &[Service]) -> Option<String> {
     let is_same = |other: &ServicePort| is_same_port(port, other.port(), other.protocol());
-    let mut served = services.iter().filter(|service| {
-        !ingress(service).is_empty()
-            && !service.spec().has(ServiceSpec::LOAD_BALANCER_CLASS)
-            && !service.status().conditions().is_true(ANNOUNCED_CONDITION)
-    });
-    let metadata = served.find(|service| service.spec().ports().iter().any(is_same))?.metadata();
-    Some(format!("the Service {}/{}", metadata.namespace(), metadata.name()))
+    let mut served = services.iter().filter(|service| is_on_nodes(service));
+    served.find(|service| service.spec().ports().iter().any(is_same)).map(name_of)
+}
+
+/// The Service that has a port as a node port. A port can be its own node port.
+fn node_port_on(port: &Port, services: &[Service]) -> Option<String> {
+    if port.node_port == port.port {
+        return None;
+    }
+    let is_same = |other: &ServicePort| is_same_port(port, other.node_port(), other.protocol());
+    let holder = services.iter().find(|service| {
+        service.spec().ports().iter().any(is_same)
+            || is_same_port(port, service.spec().health_check_node_port(), Some(Protocol::Tcp))
+    })?;
+    Some(format!("{} as a node port", name_of(holder)))
+}
+
+fn is_on_nodes(service: &Service) -> bool {
+    !ingress(service).is_empty()
+        && !service.spec().has(ServiceSpec::LOAD_BALANCER_CLASS)
+        && !service.status().conditions().is_true(ANNOUNCED_CONDITION)
+}
+
+/// A Service in the words of a message.
+fn name_of(service: &Service) -> String {
+    format!("the Service {}/{}", service.metadata().namespace(), service.metadata().name())
 }
 
 fn has_family(balancer: &LoadBalancer, family: Family) -> bool {

@@ -1,0 +1,129 @@
+//! The pool of `--load-balancer-pool`, and the choice of a Service's address from it.
+//!
+//! Services of one namespace can share an address. Those of different namespaces never do, because
+//! either could later take the other's port.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
+
+use api_kinds::core::service::has_health_check;
+use api_kinds::networking::cidr::IpNet;
+use api_types::View;
+use api_types::core::{Service, ServicePort, ServiceSpec};
+use tonic::{Result, Status};
+
+use super::{ingress, name_of, requests};
+
+/// A part of the pool: an IPv4 address, `FIRST-LAST`, or the hosts of a CIDR.
+#[derive(Clone, Debug)]
+pub struct AddressRange(RangeInclusive<Ipv4Addr>);
+
+impl FromStr for AddressRange {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        let ends = match text.parse() {
+            Ok(IpNet::V4(range)) => range.hosts().next().zip(range.hosts().next_back()),
+            _ => first.parse().ok().zip(last.parse().ok()),
+        };
+        let range = ends.map(|(first, last)| first..=last).filter(|range| !range.is_empty());
+        range
+            .map(Self)
+            .ok_or("expected IPv4 addresses, as 192.0.2.200-192.0.2.250 or 192.0.2.192/26")
+    }
+}
+
+pub struct Pool(pub Vec<AddressRange>);
+
+impl Pool {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The address of the pool that a text names.
+    pub fn find(&self, text: &str) -> Option<Ipv4Addr> {
+        let address = text.parse().ok()?;
+        self.0.iter().any(|range| range.0.contains(&address)).then_some(address)
+    }
+
+    /// The addresses of the pool in a Service's status.
+    pub fn held_by(&self, service: &Service) -> impl Iterator<Item = Ipv4Addr> {
+        ingress(service).iter().filter_map(|point| self.find(point.ip()))
+    }
+
+    /// The first of these: the Service's `loadBalancerIP`, the address that it has, that of
+    /// MetalLB's annotation, that of a Service with the same sharing key, and an unused one.
+    pub fn choose(&self, service: &Service, others: &[Service]) -> Result<Ipv4Addr> {
+        let requested = service.spec().load_balancer_ip();
+        if !requested.is_empty() {
+            return self.grant(requested, service, others);
+        }
+        let is_usable = |address: &Ipv4Addr| self.obstacle(*address, service, others).is_none();
+        if let Some(address) = self.held_by(service).find(is_usable) {
+            return Ok(address);
+        }
+        if let Some(annotated) = requests::annotated_address(service) {
+            return self.grant(annotated, service, others);
+        }
+
+        let key = requests::sharing_key(service);
+        let partners = others.iter().filter(|it| key.is_some() && requests::sharing_key(it) == key);
+        let shared = partners.flat_map(|partner| self.held_by(partner)).find(is_usable);
+        let taken: BTreeSet<_> = others.iter().flat_map(|other| self.held_by(other)).collect();
+        let mut all = self.0.iter().flat_map(|range| range.0.clone());
+        shared
+            .or_else(|| all.find(|address| !taken.contains(address)))
+            .ok_or_else(|| Status::resource_exhausted("--load-balancer-pool has no free address"))
+    }
+
+    /// A requested address, if the Service can have it.
+    pub fn grant(
+        &self,
+        requested: &str,
+        service: &Service,
+        others: &[Service],
+    ) -> Result<Ipv4Addr> {
+        let refusal = |why: &str| {
+            Status::failed_precondition(format!(
+                "{requested} is not a free address of --load-balancer-pool: {why}"
+            ))
+        };
+        let address = self.find(requested).ok_or_else(|| refusal("add it, or ask for another"))?;
+        self.obstacle(address, service, others).map_or(Ok(address), |why| Err(refusal(&why)))
+    }
+
+    /// Why a Service cannot have an address beside the Services that have it.
+    fn obstacle(&self, address: Ipv4Addr, service: &Service, others: &[Service]) -> Option<String> {
+        let mut holders = others.iter().filter(|other| self.held_by(other).any(|it| it == address));
+        holders.find_map(|holder| {
+            Some(format!("{} has it, and {}", name_of(holder), conflict(service, holder)?))
+        })
+    }
+}
+
+/// Why two Services cannot share an address.
+fn conflict(service: &Service, holder: &Service) -> Option<&'static str> {
+    let is_taken = |port: &ServicePort| {
+        let mut held = holder.spec().ports().iter();
+        held.any(|other| other.port() == port.port() && other.protocol() == port.protocol())
+    };
+    let are_local = has_health_check(service.json()) && has_health_check(holder.json());
+    let selector = service.spec().selector();
+    let have_same_pods = !selector.is_empty() && selector == holder.spec().selector();
+
+    if service.metadata().namespace() != holder.metadata().namespace() {
+        Some("only Services of one namespace share an address")
+    } else if holder.spec().has(ServiceSpec::LOAD_BALANCER_CLASS) {
+        Some("it belongs to another controller")
+    } else if service.spec().ports().iter().any(is_taken) {
+        Some("Services that share an address need different ports")
+    } else if are_local && !have_same_pods {
+        // One node announces the address, and it needs endpoints of both.
+        Some("with externalTrafficPolicy Local, both need the same selector")
+    } else {
+        None
+    }
+}
