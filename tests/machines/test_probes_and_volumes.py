@@ -6,7 +6,7 @@ import unittest
 
 from cluster import wait_for
 from comparison import H2C_PROBE, LOG, NGINX, OWNED_VOLUMES
-from node_api import Nodes, container, holds, pod
+from node_api import IDLE, Nodes, container, holds, pod
 
 SYSTEM_PYTHON = "/usr/bin/python3"
 # Answers SERVING: with TLS on port 9001, and without on 9002. On 9003 it has no health service, and on 9004 it never answers.
@@ -68,6 +68,12 @@ class Probes(Case):
                   "readinessProbe": {"httpGet": {"port": 80, "protocol": "HTTP2"}}}
         self.create("http1", {"name": "c", "image": "nginx:1", **probes})
         self.wait_for_failure("http1", "Readiness probe failed")
+
+    def test_a_probe_accepts_a_head_that_the_kubelet_accepts(self) -> None:
+        head = r"HTTP/1.1  200 OK\r\nA b: c\r\nD : e\r\n folded\r\nContent-Length: 0\r\n\r\n"
+        server = f"while :; do printf '{head}' | nc -l -p 8080; done & {IDLE}"
+        self.create("odd", container(server, readinessProbe={"httpGet": {"port": 8080}, "periodSeconds": 1}))
+        nodes.until("pods/odd", holds)
 
     def test_a_grpc_probe_uses_its_mode_and_says_why_it_fails(self):
         if subprocess.run([SYSTEM_PYTHON, "-c", "import grpc"], capture_output=True).returncode:

@@ -2,13 +2,14 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{self, Poll, Waker};
+use std::task::{self, Poll, Waker, ready};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use api_http::{Address, Route, Stream, http1};
 use api_types::View;
 use api_types::core::{HTTPGetAction, HTTPProtocol};
+use bytes::Bytes;
 use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, Request, Response, Uri};
 use http_body_util::BodyExt;
@@ -19,11 +20,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use url::{Position, Url};
 
 use super::probe_tls;
+use super::response_head::ResponseHead;
 
 /// Redirects on the same host that are followed, as by the kubelet.
 const REDIRECTS_MAX: usize = 10;
 /// The most that is read of a body, as in the kubelet.
 const BODY_MAX_BYTES: usize = 10 << 10;
+/// One read takes a usual head.
+const HEAD_READ_BYTES: usize = 4 << 10;
 
 #[derive(Clone)]
 pub struct HttpGet {
@@ -136,22 +140,62 @@ async fn send_h2c(stream: Box<dyn Stream>, request: Request<()>) -> Result<Respo
     Ok(sender.send_request(Request::from_parts(head, String::new())).await?)
 }
 
-/// A connection that accepts two habits of small servers, as Go's client does.
+/// A connection that accepts three habits of small servers, as Go's client does.
 ///
 /// `nc -l <response` answers without waiting for the request, which hyper takes for an error. So
 /// the connection is not read before something was written to it.
 ///
 /// Python's `http.server` ends TLS without `close_notify`, which rustls takes for an error. Here it
 /// is the end of the stream, and hyper checks whether the response is complete.
+///
+/// Hand-written servers send heads that hyper refuses. [`ResponseHead`] rewrites them.
 struct TolerantStream<S> {
     stream: S,
     has_written: bool,
     reader: Option<Waker>,
+    /// `None` once the head has ended.
+    head: Option<ResponseHead>,
+    /// The rewritten head, and what has arrived with it.
+    unread: Bytes,
 }
 
-impl<S> TolerantStream<S> {
+impl<S: AsyncRead + Unpin> TolerantStream<S> {
     fn new(stream: S) -> Self {
-        Self { stream, has_written: false, reader: None }
+        let head = Some(ResponseHead::default());
+        Self { stream, has_written: false, reader: None, head, unread: Bytes::new() }
+    }
+
+    fn poll_stream(
+        &mut self,
+        context: &mut task::Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        match Pin::new(&mut self.stream).poll_read(context, buffer) {
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
+                Poll::Ready(Ok(()))
+            }
+            other => other,
+        }
+    }
+
+    /// Reads until the head or the stream has ended.
+    fn poll_head(&mut self, context: &mut task::Context<'_>) -> Poll<io::Result<()>> {
+        let mut space = [0; HEAD_READ_BYTES];
+        while self.head.is_some() {
+            let mut arrived = ReadBuf::new(&mut space);
+            ready!(self.poll_stream(context, &mut arrived))?;
+            if arrived.filled().is_empty() {
+                let message = "the connection ended before the response's headers did";
+                return Poll::Ready(Err(io::Error::new(io::ErrorKind::UnexpectedEof, message)));
+            }
+            if let Some(head) = &mut self.head
+                && let Some(rewritten) = head.push(arrived.filled())?
+            {
+                self.unread = rewritten.into();
+                self.head = None;
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -165,12 +209,13 @@ impl<S: AsyncRead + Unpin> AsyncRead for TolerantStream<S> {
             self.reader = Some(context.waker().clone());
             return Poll::Pending;
         }
-        match Pin::new(&mut self.stream).poll_read(context, buffer) {
-            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                Poll::Ready(Ok(()))
-            }
-            other => other,
+        ready!(self.poll_head(context))?;
+        if self.unread.is_empty() {
+            return self.poll_stream(context, buffer);
         }
+        let length = self.unread.len().min(buffer.remaining());
+        buffer.put_slice(&self.unread.split_to(length));
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -296,6 +341,57 @@ mod tests {
             let body = read_body(answer.unwrap().into_body()).await;
             assert_eq!(body.ok().as_deref(), expected, "{response}");
         }
+    }
+
+    /// The status and the body of a response that arrives in pieces of a size.
+    async fn receive(response: String, piece_bytes: usize) -> Result<String> {
+        let (client, mut server) = tokio::io::duplex(piece_bytes);
+        tokio::spawn(async move { server.write_all(response.as_bytes()).await });
+        let stream = TolerantStream::new(tokio::io::join(client, tokio::io::sink()));
+        let answer = http1::send(Box::new(stream), Request::new(())).await?;
+        Ok(format!("{} {}", answer.status().as_u16(), read_body(answer.into_body()).await?))
+    }
+
+    /// The results are those of Go 1.26's client.
+    #[tokio::test]
+    async fn a_response_is_read_as_by_gos_client() {
+        let many = format!("HTTP/1.1 200 OK\r\n{}\r\nok", "A: b\r\n".repeat(2000));
+        for (response, expected) in [
+            ("HTTP/1.1 200 OK\r\nA b: c\r\n\r\nok", Some("200 ok")),
+            ("HTTP/1.1 200 OK\r\nContent-Length : 9\r\n\r\nok", Some("200 ok")),
+            ("HTTP/1.1 200 OK\r\nA: b\r\n\tc\r\nContent-Length:\r\n 1\r\n\r\nok", Some("200 o")),
+            ("HTTP/1.1  200  OK\r\n\r\nok", Some("200 ok")),
+            ("HTTP/2.0 503\nA: b\n\nno", Some("503 no")),
+            ("HTTP/1.0 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nok", Some("200 ok")),
+            (
+                "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+                Some("200 ok"),
+            ),
+            (
+                "HTTP/1.1 103 Hints\r\nContent-Length: 1\r\n\r\nHTTP/1.1  200 OK\r\n\r\nok",
+                Some("200 ok"),
+            ),
+            (&many, Some("200 ok")),
+            ("HTTP/1.1 200 OK\r\nno colon\r\n\r\n", None),
+            ("HTTP/1.1 200 OK\r\n A: b\r\n\r\n", None),
+            ("HTTP/1.1 200 OK\r\nA(: b\r\n\r\n", None),
+            ("HTTP/1.1 200 OK\r\nA: \x01\r\n\r\n", None),
+            ("HTTP/1.1 200 OK\r\nA: b\r\n", None),
+            ("HTTP/1.1 2000 OK\r\n\r\n", None),
+            ("SSH-2.0-server\r\n", None),
+        ] {
+            for piece_bytes in [1, 1 << 16] {
+                let found = receive(response.to_owned(), piece_bytes).await;
+                assert_eq!(found.as_deref().ok(), expected, "{response:?}: {found:?}");
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn an_endless_head_is_refused() {
+        let response = format!("HTTP/1.1 200 OK\r\nA: {}\r\n\r\n", "b".repeat(1 << 20));
+        let error = receive(response, 1 << 16).await.unwrap_err();
+        assert!(format!("{error:#}").contains("headers exceeded"), "{error:#}");
     }
 
     #[test]

@@ -12,6 +12,7 @@ mod observe;
 mod probe_tls;
 mod prober;
 mod relist;
+mod response_head;
 mod static_pods;
 mod status_writer;
 mod worker;
