@@ -108,6 +108,17 @@ class Monitoring(unittest.TestCase):
         wait_for("the node to be drained", lambda: status("healthz") == "503")
         self.assertEqual(status("livez"), "200")
 
+    def test_the_api_answers_on_loopback_with_the_same_checks(self) -> None:
+        nodes.call("POST", "serviceaccounts", {"metadata": {"name": "collector"}})
+        token = nodes.call("POST", "serviceaccounts/collector/token", {"spec": {}})["status"]["token"]
+        nodes.kubectl("create", "clusterrole", "collector", "--verb=get", "--resource=nodes/metrics", check=True)
+        nodes.kubectl("create", "clusterrolebinding", "collector", "--clusterrole=collector", "--serviceaccount=default:collector",
+                      check=True)
+        for host in ("127.0.0.1", "[::1]"):
+            curl = f"curl -gsko /dev/null -w '%{{http_code}} ' https://{host}:10250"
+            asked = f"{curl}/metrics; {curl}/pods --oauth2-bearer {token}; {curl}/metrics --oauth2-bearer {token}"
+            self.assertEqual(nodes.shell("n1", asked), "401 403 200 ", host)
+
     def test_logs_and_configuration_have_permissions_of_their_own(self):
         [link] = re.findall(r'href="(watched_.*?)"', nodes.get(f"{PROXY}/logs/containers/"))
         self.assertIn("stdout F hello", nodes.get(f"{PROXY}/logs/containers/{link}"))

@@ -28,9 +28,8 @@ mod volumes;
 
 use std::sync::Arc;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use futures::future::BoxFuture;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 pub use context::{MasterDisk, Options};
@@ -66,14 +65,7 @@ impl Kubelet {
     pub fn start(options: Options, tls: ServerTls) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             let flags = &options.flags;
-            let listener = TcpListener::bind((options.address, flags.kubelet_port))
-                .await
-                .with_context(|| {
-                    format!(
-                        "listening on {}:{} (--node-ip, --kubelet-port)",
-                        options.address, flags.kubelet_port
-                    )
-                })?;
+            let listeners = server::listen(options.address, flags.kubelet_port).await?;
             flags.make_directories()?;
 
             let mut tasks = JoinSet::new();
@@ -90,7 +82,7 @@ impl Kubelet {
                 tasks.spawn(containerd::archives::keep_imported(context.clone()));
             }
             tasks.spawn(pods::run(context.clone()));
-            tasks.spawn(server::serve(context.clone(), listener, tls));
+            tasks.spawn(server::serve(context.clone(), listeners, tls));
             tasks.spawn(volumes::signing_key::follow(context.clone()));
             tasks.spawn(server::tunnel::run(context.clone()));
             if context.flags.healthz_port != 0 {

@@ -11,16 +11,19 @@ pub mod tunnel;
 mod websocket;
 
 use std::convert::Infallible;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use api_json::Value;
 use api_types::core::PodList;
 use api_types::{View, typed};
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, join_all};
 use http::{Request, StatusCode, header};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -76,20 +79,48 @@ struct Server {
     sampler: Mutex<Sampler>,
 }
 
-pub async fn serve(context: Arc<Context>, listener: TcpListener, tls: ServerTls) {
-    let server = Arc::new(Server { context, tls, sampler: Mutex::default() });
-    loop {
-        match listener.accept().await {
-            Ok((socket, _)) => drop(tokio::spawn(contain_future(
-                Part::Request,
-                server.clone().serve_connection(socket),
-            ))),
-            Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
+/// Listens at the node's address, and on loopback, where collectors with `hostNetwork` ask. The
+/// kubelet listens at all addresses, but those may be public.
+pub async fn listen(address: IpAddr, port: u16) -> anyhow::Result<Vec<TcpListener>> {
+    let own = TcpListener::bind((address, port))
+        .await
+        .with_context(|| format!("listening on {address}:{port} (--node-ip, --kubelet-port)"))?;
+    let mut listeners = vec![own];
+    // Nodes with loopback addresses share a machine, and none may take another's.
+    if address.is_loopback() {
+        return Ok(listeners);
+    }
+
+    for loopback in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
+        match TcpListener::bind((loopback, port)).await {
+            Ok(listener) => listeners.push(listener),
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                tracing::warn!(%loopback, port, "another program has the node's port on loopback");
+            }
+            Err(error) => tracing::debug!(%error, %loopback, "the machine lacks this address"),
         }
     }
+    Ok(listeners)
+}
+
+pub async fn serve(context: Arc<Context>, listeners: Vec<TcpListener>, tls: ServerTls) {
+    let server = Arc::new(Server { context, tls, sampler: Mutex::default() });
+    join_all(listeners.into_iter().map(|listener| server.clone().accept(listener))).await;
 }
 
 impl Server {
+    async fn accept(self: Arc<Self>, listener: TcpListener) {
+        loop {
+            match listener.accept().await {
+                Ok((socket, _)) => drop(tokio::spawn(contain_future(
+                    Part::Request,
+                    self.clone().serve_connection(socket),
+                ))),
+                Err(_) => tokio::time::sleep(ACCEPT_RETRY).await,
+            }
+        }
+    }
+
     async fn serve_connection(self: Arc<Self>, socket: TcpStream) -> anyhow::Result<()> {
         socket.set_nodelay(true)?;
         let mut config = ServerConfig::clone(&self.tls.config.borrow());
