@@ -107,6 +107,7 @@ fn address(path: &str) -> Address {
         None if plural == "widgets" => ("example.com", "widgets", "test"),
         None => panic!("no resource {plural}"),
     };
+    let (namespace, name) = name.split_once('/').unwrap_or((namespace, name));
     Address { group, plural, namespace: namespace.to_owned(), name: name.to_owned() }
 }
 

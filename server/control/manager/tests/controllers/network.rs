@@ -69,3 +69,20 @@ fn a_service_gets_and_releases_a_second_address() {
         assert_eq!(cluster.get("ipaddresses/fd96::1")["metadata"]["name"], addresses[1]);
     }
 }
+
+#[test]
+fn k3s_settings_for_coredns_get_a_warning() {
+    for (selector, expected) in [(Value::Null, 1), (json!({"k8s-app": "coredns"}), 0)] {
+        let cluster = Cluster::new();
+        add_node(&cluster, "a", "containerd://2");
+        cluster.patch("services/kube-system/kube-dns", json!({"spec": {"selector": selector}}));
+        let warnings = || {
+            let events = cluster.list("events/kube-system/");
+            events.iter().filter(|event| event["reason"] == "DNSSettingsIgnored").count()
+        };
+        cluster.create("configmaps/coredns-custom", json!({}));
+        assert_eq!(warnings(), 0);
+        cluster.create("configmaps/kube-system/coredns-custom", json!({}));
+        assert_eq!(warnings(), expected);
+    }
+}
