@@ -17,6 +17,7 @@ use crate::EtcdApi;
 use crate::concurrency::keys_of;
 use crate::dispatch::{RawMessage, TXN};
 use crate::grpc::{self, Body};
+use crate::kv;
 use crate::status::Status;
 
 /// The largest message of a caller who is not known: a name with a password, or the keys of a
@@ -100,9 +101,13 @@ fn is_public(path: &str) -> bool {
 /// Whether a call is a serializable read: it does not wait for a quorum, so its check must not
 /// either.
 fn is_serializable_read(path: &str, message: &Bytes) -> bool {
-    path == "/etcdserverpb.KV/Range"
-        && grpc::decode::<pb::RangeRequest>(message.clone())
-            .is_ok_and(|request| request.serializable)
+    match path {
+        "/etcdserverpb.KV/Range" | "/etcdserverpb.KV/RangeStream" => {
+            grpc::decode::<pb::RangeRequest>(message.clone()).is_ok_and(|range| range.serializable)
+        }
+        TXN => grpc::decode(message.clone()).is_ok_and(|txn| kv::is_serializable(&txn)),
+        _ => false,
+    }
 }
 
 /// Checks that the caller has permission for a call.

@@ -16,6 +16,7 @@ use prost::Message;
 use raft_state::txn::{Op, OpResponse, OpResponses, Txn, TxnResult};
 use raft_state::{Command, Entry, Outcome, Revision};
 
+pub(crate) use self::validation::is_serializable;
 use crate::EtcdApi;
 use crate::grpc::LazyMessage;
 use crate::status::{Code, Status};
@@ -86,8 +87,7 @@ impl EtcdApi {
 
         if txn.is_read_only() {
             let newest = read_only_txn::max_revision(&txn);
-            let snapshot =
-                self.latest_for(newest, validation::is_serializable(&request), deadline).await?;
+            let snapshot = self.latest_for(newest, is_serializable(&request), deadline).await?;
             let mut room = self.account().empty(MemoryStage::Data);
             let evaluate = || {
                 let result = read_only_txn::evaluate(

@@ -66,7 +66,7 @@ fn ops(request: &pb::TxnRequest, remaining: usize) -> Result<(), Status> {
 }
 
 /// Whether all reads of a transaction are serializable.
-pub(super) fn is_serializable(request: &pb::TxnRequest) -> bool {
+pub(crate) fn is_serializable(request: &pb::TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).all(|op| match &op.request {
         Some(Request::RequestRange(request)) => request.serializable,
         Some(Request::RequestTxn(request)) => is_serializable(request),

@@ -1,5 +1,6 @@
 //! Tests of users, roles and permissions.
 
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use api_proto::etcd::authpb::permission::Type;
@@ -10,6 +11,7 @@ use prost::Message;
 use raft_state::store::Store;
 use raft_state::txn::{Op, Put, Txn};
 use raft_state::{Command, Payload};
+use tests_solo::{FollowerStore, Solo};
 use trireme_etcd_api::Status;
 
 use crate::client::{Failed, TestServer, failed};
@@ -182,6 +184,31 @@ async fn token(server: &TestServer, name: &str, password: &str) -> Result<String
 }
 
 #[tokio::test]
+async fn a_serializable_read_needs_no_quorum_with_auth() {
+    let follower = FollowerStore::of(Solo::new());
+    let server = TestServer::over(follower.clone(), None);
+    add_user(&server, "root").await.unwrap();
+    grant_role(&server, "root", "root").await.unwrap();
+    enable(&server).await.unwrap();
+    let root = server.with_token(&token(&server, "root", "secret").await.unwrap());
+    follower.is_cut_off.store(true, Ordering::Relaxed);
+
+    for serializable in [true, false] {
+        let key = Bytes::from_static(b"a");
+        let range = pb::RangeRequest { key, serializable, ..Default::default() };
+        let request = Some(pb::request_op::Request::RequestRange(range.clone()));
+        let txn = pb::TxnRequest { success: vec![pb::RequestOp { request }], ..Default::default() };
+        let stream = "/etcdserverpb.KV/RangeStream";
+        let answered = [
+            root.call::<pb::RangeResponse>("/etcdserverpb.KV/Range", range.clone()).await.is_ok(),
+            root.many::<pb::RangeStreamResponse>(stream, range).await.is_ok(),
+            root.call::<pb::TxnResponse>("/etcdserverpb.KV/Txn", txn).await.is_ok(),
+        ];
+        assert_eq!(answered, [serializable; 3]);
+    }
+}
+
+#[tokio::test]
 async fn permissions_apply_once_auth_is_enabled() {
     let server = server_with_auth().await;
     assert_eq!(token(&server, "root", "secret").await, Err(failed(&Status::AUTH_NOT_ENABLED)));
@@ -276,7 +303,7 @@ async fn a_restored_snapshot_keeps_authentication_on() {
     let Some(Payload::Opaque(value)) = users.payload else { panic!("{users:?}") };
     let put =
         Op::Put(Put { key: users.key, value: Some(value), lease: Some(0), want_previous: false });
-    let store = tests_solo::Solo::new();
+    let store = Solo::new();
     let restore = Command::EtcdTxn(Txn { then: vec![put], ..Txn::default() });
     store.propose(vec![restore], Instant::now() + Duration::from_secs(60)).await.unwrap();
     let restored = TestServer::over(store, None);
