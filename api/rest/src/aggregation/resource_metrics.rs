@@ -25,7 +25,7 @@ use crate::outbound::read_limited;
 use crate::request::query::Query;
 use crate::storage::codec;
 use crate::storage::selection_predicate::SelectionPredicate;
-use crate::{Api, Status};
+use crate::{Api, Status, StatusReason};
 
 /// The name of its APIService.
 pub(super) const NAME: &str = "v1beta1.metrics.k8s.io";
@@ -71,13 +71,26 @@ pub(super) async fn get(api: &Api, target: &str) -> Result<Value, Status> {
     };
 
     let selected = select(api, kind, namespace, name, &Query::parse(query)?)?;
-    let mut measured = measure(api, kind, selected).await;
-    match name {
-        Some(name) => measured.pop().ok_or_else(|| Status::not_found(kind, name)),
-        None => Ok(
-            json!({"apiVersion": VERSION, "kind": format!("{}MetricsList", kind.kind), "metadata": {}, "items": measured}),
-        ),
+    let summaries = summaries(api, &selected).await;
+    let Some(name) = name else {
+        let measure =
+            |(node, metadata): &(String, Value)| metrics(kind, metadata, summaries.get(node)?);
+        let measured: Vec<_> = selected.iter().filter_map(measure).collect();
+        let kind = format!("{}MetricsList", kind.kind);
+        return Ok(json!({"apiVersion": VERSION, "kind": kind, "metadata": {}, "items": measured}));
+    };
+
+    let (node, metadata) = selected.first().ok_or_else(|| Status::not_found(kind, name))?;
+    let summary = summaries.get(node);
+    if summary.is_none() && !node.is_empty() {
+        return Err(Status::unavailable(format!(
+            "the node {node} has not answered with its metrics: try again, or check the node"
+        )));
     }
+    summary.and_then(|summary| metrics(kind, metadata, summary)).ok_or_else(|| {
+        let message = format!("{} {name:?} has no metrics yet, or does not run", kind.plural);
+        Status::new(404, StatusReason::NotFound, message).about("", kind.plural, name)
+    })
 }
 
 fn discovery() -> Value {
@@ -126,17 +139,14 @@ fn select(
     Ok(selected)
 }
 
-async fn measure(api: &Api, kind: &Kind, objects: Vec<(String, Value)>) -> Vec<Value> {
+/// The summaries of the objects' nodes, without those that give none in time.
+async fn summaries(api: &Api, objects: &[(String, Value)]) -> BTreeMap<String, Value> {
     let nodes: BTreeSet<_> = objects.iter().map(|(node, _)| node.clone()).collect();
     let requests = futures::stream::iter(nodes).map(|node| async move {
-        let summary = tokio::time::timeout(NODE_LIMIT, summary(api, &node)).await;
-        (node, summary.ok().flatten().unwrap_or_default())
+        let summary = tokio::time::timeout(NODE_LIMIT, summary(api, &node)).await.ok()??;
+        Some((node, summary))
     });
-    let summaries: BTreeMap<_, _> = requests.buffer_unordered(PARALLEL).collect().await;
-    objects
-        .iter()
-        .filter_map(|(node, metadata)| metrics(kind, metadata, &summaries[node]))
-        .collect()
+    requests.buffer_unordered(PARALLEL).filter_map(std::future::ready).collect().await
 }
 
 async fn summary(api: &Api, node: &str) -> Option<Value> {

@@ -9,6 +9,7 @@ mod evictions;
 mod features;
 mod quotas;
 mod ratcheting;
+mod resource_metrics;
 mod sample;
 mod services;
 mod statuses;
