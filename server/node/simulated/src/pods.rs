@@ -9,12 +9,11 @@ use api_types::core::{Event, Pod, PodStatus};
 use api_types::meta::DeleteOptions;
 use api_types::{Time, View, typed};
 use panic_boundary::{Backoff, EVENT_REASON, Panic, Part, contain, contain_future};
-use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use trireme_pod_planner::node::Machine;
 use trireme_pod_planner::sync::report;
 
-use crate::addresses::pod_address;
+use crate::addresses::{PodAddress, PodAddresses, pod_address};
 use crate::behaviour::Behaviour;
 use crate::manifest::reduced;
 use crate::now_us;
@@ -32,8 +31,7 @@ struct Node {
     client: Client,
     behaviour: Behaviour,
     writes: Semaphore,
-    /// Which of the node's pod addresses are taken.
-    addresses: Mutex<[bool; 256]>,
+    addresses: PodAddresses,
 }
 
 /// The channel to each pod's task, by UID. A task ends when its sender is dropped.
@@ -47,14 +45,7 @@ pub(crate) async fn run(
     behaviour: &Behaviour,
     left_alone: impl Fn(&Pod) -> bool,
 ) {
-    let node = Arc::new(Node {
-        machine: machine.clone(),
-        number,
-        client: client.clone(),
-        behaviour: behaviour.clone(),
-        writes: Semaphore::new(WRITES_MAX),
-        addresses: Mutex::new([false; 256]),
-    });
+    let node = Node::new(machine, number, client, behaviour);
     let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", machine.name);
     let mut changes = Reflector::new(client, path);
     let mut tasks = Tasks::new();
@@ -65,7 +56,11 @@ pub(crate) async fn run(
                 let present: HashSet<_> =
                     all.iter().map(|pod| Pod::of(pod).metadata().uid()).collect();
                 tasks.retain(|uid, _| present.contains(uid.as_str()));
-                for pod in all.iter().map(Pod::of).filter(|pod| !left_alone(pod)) {
+                let mut pods: Vec<_> =
+                    all.iter().map(Pod::of).filter(|pod| !left_alone(pod)).collect();
+                // Pods with an address come first, so that no new pod takes it.
+                pods.sort_by_key(|pod| pod.status().pod_ip().is_empty());
+                for pod in pods {
                     dispatch(&node, &mut tasks, pod);
                 }
             }
@@ -86,18 +81,24 @@ fn dispatch(node: &Arc<Node>, tasks: &mut Tasks, pod: &Pod) {
         task.send_replace(known);
     } else {
         let (sender, updates) = watch::channel(known);
-        tokio::spawn(supervise_pod(node.clone(), updates, pod.status().clone()));
+        let address = node.addresses.take(pod);
+        tokio::spawn(supervise_pod(node.clone(), address, updates, pod.status().clone()));
         tasks.insert(pod.metadata().uid().to_owned(), sender);
     }
 }
 
 /// Runs a pod, and starts it over after a panic. A pod that panics can still be deleted.
-async fn supervise_pod(node: Arc<Node>, mut updates: watch::Receiver<Pod>, mut found: PodStatus) {
-    let slot = node.take_address();
+async fn supervise_pod(
+    node: Arc<Node>,
+    mut address: Option<PodAddress>,
+    mut updates: watch::Receiver<Pod>,
+    mut found: PodStatus,
+) {
     let mut backoff = Backoff::default();
     let is_deleted = |pod: &Pod| pod.metadata().deletion_timestamp().is_present();
     while let Err(panic) =
-        contain_future(Part::Pod, Box::pin(run_pod(&node, slot, &mut updates, &mut found))).await
+        contain_future(Part::Pod, Box::pin(run_pod(&node, &mut address, &mut updates, &mut found)))
+            .await
     {
         let pod = updates.borrow().clone();
         Box::pin(node.warn(&pod, &panic)).await;
@@ -113,14 +114,13 @@ async fn supervise_pod(node: Arc<Node>, mut updates: watch::Receiver<Pod>, mut f
             break;
         }
     }
-    node.give_back(slot);
 }
 
 /// Runs a pod until the API has deleted it. `found` is the status with which the node first saw it.
 /// The first run takes it, so a run after a panic starts from an empty status.
 async fn run_pod(
     node: &Node,
-    slot: Option<u8>,
+    address: &mut Option<PodAddress>,
     updates: &mut watch::Receiver<Pod>,
     found: &mut PodStatus,
 ) {
@@ -129,7 +129,7 @@ async fn run_pod(
     let script = node.behaviour.script(pod.metadata().annotations());
     let ip = match pod.spec().host_network() {
         Some(true) => node.machine.address.clone(),
-        _ => pod_address(node.number, slot.unwrap_or(0)).to_string(),
+        _ => address.as_ref().map_or(pod_address(node.number, 0), |it| it.ip).to_string(),
     };
     let mut worker =
         Worker { node, runtime: Runtime::new(pod, script, ip), written: None, is_removed: false };
@@ -141,6 +141,9 @@ async fn run_pod(
         if let Err(error) = Box::pin(worker.write()).await {
             tracing::debug!(pod = worker.runtime.pod().metadata().name(), %error, "cannot write to the API");
             again_at = again_at.into_iter().chain([Instant::now() + RETRY]).min();
+        }
+        if worker.runtime.pod().status().is_finished() {
+            *address = None;
         }
         tokio::select! {
             biased;
@@ -214,6 +217,17 @@ impl Worker<'_> {
 }
 
 impl Node {
+    fn new(machine: &Machine, number: u32, client: &Client, behaviour: &Behaviour) -> Arc<Self> {
+        Arc::new(Self {
+            machine: machine.clone(),
+            number,
+            client: client.clone(),
+            behaviour: behaviour.clone(),
+            writes: Semaphore::new(WRITES_MAX),
+            addresses: PodAddresses::new(number),
+        })
+    }
+
     async fn remove(&self, pod: &Pod) -> Result<(), Error> {
         let metadata = pod.metadata();
         let path = format!("/api/v1/namespaces/{}/pods/{}", metadata.namespace(), metadata.name());
@@ -244,18 +258,40 @@ impl Node {
         let path = format!("/api/v1/namespaces/{namespace}/events");
         drop(self.client.create(&path, event.json()).await);
     }
+}
 
-    /// A free slot among the node's addresses; `None` when all are taken.
-    fn take_address(&self) -> Option<u8> {
-        let mut addresses = self.addresses.lock();
-        let free = (2..=254_u8).find(|slot| !addresses[usize::from(*slot)])?;
-        addresses[usize::from(free)] = true;
-        Some(free)
-    }
+#[cfg(test)]
+mod tests {
+    use api_json::json;
+    use api_kube::Options;
 
-    fn give_back(&self, slot: Option<u8>) {
-        if let Some(slot) = slot {
-            self.addresses.lock()[usize::from(slot)] = false;
+    use super::*;
+
+    #[tokio::test]
+    async fn a_finished_pod_frees_its_address_before_it_is_deleted() {
+        // Nothing is written about a finished pod, so the client needs no master.
+        let options = Options::new(Vec::new(), String::new(), String::new(), String::new());
+        let client = Client::new(Options { token: Some("t".to_owned()), ..options }).unwrap();
+        let machine = Machine {
+            name: "n".to_owned(),
+            address: "127.1.0.1".to_owned(),
+            cpu: "1".to_owned(),
+            memory: "1Gi".to_owned(),
+            pods: 110,
+            version: String::new(),
+        };
+        let node = Node::new(&machine, 0, &client, &Behaviour::default());
+        let next = || node.addresses.take(Pod::of(&json!({}))).unwrap().ip;
+
+        let mut tasks = Tasks::new();
+        for phase in ["Pending", "Succeeded"] {
+            let pod = json!({"metadata": {"uid": "a"}, "status": {"phase": phase}});
+            dispatch(&node, &mut tasks, Pod::of(&pod));
         }
+        assert_eq!(next(), pod_address(0, 3));
+        // The pod's task runs until it waits for the next update.
+        tokio::task::yield_now().await;
+        assert_eq!(next(), pod_address(0, 2));
+        assert!(!tasks["a"].is_closed());
     }
 }
