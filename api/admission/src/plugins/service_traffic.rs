@@ -77,20 +77,31 @@ fn taken_balancer_port(review: &Review<'_>, service: &Service, old: &Service) ->
     for node in review.list::<Node>(&NODE) {
         of_nodes.extend(node.status().addresses().iter().map(|entry| entry.address().to_owned()));
     }
-    if !shared.is_disjoint(&of_nodes) {
+    let is_on_nodes = !shared.is_disjoint(&of_nodes);
+    if is_on_nodes {
         shared.append(&mut of_nodes);
     }
 
     let services = review.cluster.list(&SERVICE, "", usize::MAX).map(Service::from_json);
-    let mut neighbors = services.filter(|other| {
-        other.metadata().namespace() != review.namespace
-            && balancer_ips(other).any(|ip| shared.contains(ip))
-    });
-    let port = neighbors.find_map(|other| added.iter().find(|port| has_port(&other, port)))?;
-    Some(format!(
-        "spec.ports: this would take port {} from a load balancer of another namespace",
-        port.port().unwrap_or_default()
-    ))
+    let mut others = services.filter(|other| other.metadata().namespace() != review.namespace);
+    let holder = |other: &Service, port: &ServicePort| {
+        if balancer_ips(other).any(|ip| shared.contains(ip)) && has_port(other, port) {
+            return Some("a load balancer");
+        }
+        (is_on_nodes && has_node_port(other, port)).then_some("a node port")
+    };
+    let (port, holder) = others
+        .find_map(|other| added.iter().find_map(|port| Some((port, holder(&other, port)?))))?;
+    let port = port.port().unwrap_or_default();
+    Some(format!("spec.ports: this would take port {port} from {holder} of another namespace"))
+}
+
+/// Whether a Service has the number of a load balancer's port as a node port.
+fn has_node_port(service: &Service, port: &ServicePort) -> bool {
+    let is_same =
+        |own: &ServicePort| own.node_port() == port.port() && own.protocol() == port.protocol();
+    let spec = service.spec();
+    spec.ports().iter().any(is_same) || spec.health_check_node_port() == port.port()
 }
 
 fn balancer_ips(service: &Service) -> impl Iterator<Item = &str> {

@@ -290,8 +290,12 @@ async fn a_tenant_takes_neither_a_balancers_port_nor_the_api_service() {
         server.patch(&format!("{services}/{name}/status"), MERGE, &status).await.ok();
     }
 
+    let spec = json!({"type": "NodePort", "ports": [{"port": 85, "nodePort": 30005}]});
+    let on_nodes = json!({"metadata": {"name": "node-port"}, "spec": spec});
+    server.post(&format!("{NAMESPACES}/kube-public/services"), &on_nodes).await.ok();
+
     let own = format!("{DEFAULT}/services/own");
-    for (port, code) in [(81, 403), (82, 403), (83, 200), (84, 200)] {
+    for (port, code) in [(81, 403), (82, 403), (30005, 403), (83, 200), (85, 200), (30006, 200)] {
         let answer = server.as_bearer("jane", Method::PUT, &own, &balancer("own", port)).await;
         assert_eq!(answer.code, code, "{port}");
     }
