@@ -1175,7 +1175,8 @@ type TransactRequest struct {
 	// All of these must hold, or nothing is written. They need the right to read.
 	Compares   []*Compare         `protobuf:"bytes,1,rep,name=compares,proto3" json:"compares,omitempty"`
 	Conditions []*ObjectCondition `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
-	// Each is checked as its own call would be, against the state before the transaction. An object or a key appears once.
+	// Each is checked as its own call would be, against the state before the transaction. An object appears once.
+	// Of several writes of a key, the last counts.
 	Writes []*Write `protobuf:"bytes,3,rep,name=writes,proto3" json:"writes,omitempty"`
 	// Checks everything and writes nothing. A single write cannot be a dry run.
 	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`

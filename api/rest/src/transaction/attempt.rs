@@ -181,8 +181,9 @@ impl<'a> Attempt<'a> {
     /// An error is not recorded: it is worth a retry, or the user lacks a right.
     async fn decide(&mut self) -> Result<Decision, Refused> {
         let Call { api, deadline, .. } = self.call;
-        for condition in std::mem::take(&mut self.conditions) {
-            self.compares.push(condition.resolve(self.call).await?);
+        for (index, condition) in std::mem::take(&mut self.conditions).into_iter().enumerate() {
+            let resolved = condition.resolve(self.call).await;
+            self.compares.push(resolved.map_err(|status| Refused::of_condition(index, status))?);
         }
 
         loop {
@@ -329,7 +330,7 @@ impl<'a> Attempt<'a> {
             Note::Unmet => Ok(unmet(record.revision_before)),
             Note::Refused(write, status) => {
                 let status = api_json::from_slice(status.as_bytes()).map_err(Status::internal)?;
-                Err(Failure { write, status })
+                Err(Failure { write, condition: None, status })
             }
         })
     }

@@ -34,8 +34,15 @@ impl Condition {
     pub(super) async fn resolve(self, call: &Call) -> Result<Compare, Status> {
         let mut request = ObjectRequest::new(self.request)?;
         scope::check_condition(&call.api, &request.path)?;
-        let key_of = |Routed { context, name, .. }| async move { context.key(&name) };
-        let key = request.pass(call, key_of).await.inspect_err(|status| request.fail(status))?;
+        let key_of = |Routed { context, name, .. }| async move {
+            // No object has such a key, so it would always be absent.
+            if context.kind.namespaced() && context.namespace.is_empty() {
+                return Err(Status::no_such_path());
+            }
+            Ok(context.key(&name))
+        };
+        let key = request.pass(call, key_of).await.flatten();
+        let key = key.inspect_err(|status| request.fail(status))?;
         drop(request.respond(Response::default()));
 
         let number = |revision| i64::try_from(revision).unwrap_or(NO_REVISION);

@@ -1,7 +1,8 @@
 //! The writes of keys in a transaction.
 
-use raft_state::txn::Op;
-use raft_state::{KeyRange, Snapshot};
+use bytes::Bytes;
+use raft_state::txn::{Delete, Op};
+use raft_state::{KeyRange, RangeEnd, Snapshot};
 
 use super::Refused;
 use crate::{Status, StatusReason};
@@ -14,19 +15,23 @@ const REGISTRY: &[u8] = b"/registry/";
 pub(super) struct KeyWrites(Vec<(usize, Op)>);
 
 impl KeyWrites {
-    /// Refuses a write of an object's key, or of a key that an earlier write has.
+    /// Adds a write, which takes its keys from the earlier ones: a revision changes a key once.
+    /// Refuses a write of an object's key.
     pub(super) fn push(&mut self, index: usize, op: Op) -> Result<(), Status> {
         let keys = keys_of(&op);
         if keys.overlaps(&KeyRange::prefix(REGISTRY.into())) {
             let message = "keys below /registry/ must be written as objects";
             return Err(Status::not_authorized(message.to_owned()));
         }
-        let is_deletion = |op: &Op| matches!(op, Op::Delete(_));
-        let clashes = |other: &Op| {
-            !(is_deletion(other) && is_deletion(&op)) && keys_of(other).overlaps(&keys)
-        };
-        if let Some((earlier, _)) = self.0.iter().find(|(_, other)| clashes(other)) {
-            return Err(Status::bad_request(format!("write {earlier} has the same key")));
+        for (earlier, other) in std::mem::take(&mut self.0) {
+            match (other, &op) {
+                (Op::Put(put), _) if keys.contains(&put.key) => {}
+                (Op::Delete(delete), Op::Put(put)) if delete.keys.contains(&put.key) => {
+                    let part = |keys| (earlier, Op::Delete(Delete { keys, want_previous: false }));
+                    self.0.extend(around(delete.keys, &put.key).into_iter().map(part));
+                }
+                (other, _) => self.0.push((earlier, other)),
+            }
         }
         self.0.push((index, op));
         Ok(())
@@ -58,6 +63,16 @@ impl KeyWrites {
         }
         Ok(self.0.iter().map(|(_, op)| op.clone()).collect())
     }
+}
+
+/// The parts of a range before and after one of its keys.
+fn around(keys: KeyRange, key: &Bytes) -> Vec<KeyRange> {
+    if keys.is_single() {
+        return Vec::new();
+    }
+    let before = KeyRange { start: keys.start, end: RangeEnd::Before(key.clone()) };
+    let after = KeyRange { start: [key, &b"\0"[..]].concat().into(), end: keys.end };
+    [before, after].into_iter().filter(|part| part.contains(&part.start)).collect()
 }
 
 fn keys_of(op: &Op) -> KeyRange {

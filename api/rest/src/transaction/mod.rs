@@ -84,13 +84,15 @@ pub struct Done {
 pub struct Failure {
     /// The index of the write that has failed.
     pub write: Option<usize>,
+    /// The index of the condition on an object that is refused.
+    pub condition: Option<usize>,
     /// A `metav1.Status`.
     pub status: Value,
 }
 
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
-        Self { write: None, status: status.to_json() }
+        Refused::from(status).into()
     }
 }
 
@@ -168,23 +170,28 @@ impl Call {
 /// The refusal of a transaction, while it is served.
 struct Refused {
     write: Option<usize>,
+    condition: Option<usize>,
     status: Status,
 }
 
 impl Refused {
     fn of_write(index: usize, status: Status) -> Self {
-        Self { write: Some(index), status }
+        Self { write: Some(index), ..status.into() }
+    }
+
+    fn of_condition(index: usize, status: Status) -> Self {
+        Self { condition: Some(index), ..status.into() }
     }
 }
 
 impl From<Status> for Refused {
     fn from(status: Status) -> Self {
-        Self { write: None, status }
+        Self { write: None, condition: None, status }
     }
 }
 
 impl From<Refused> for Failure {
-    fn from(Refused { write, status }: Refused) -> Self {
-        Self { write, status: status.to_json() }
+    fn from(Refused { write, condition, status }: Refused) -> Self {
+        Self { write, condition, status: status.to_json() }
     }
 }

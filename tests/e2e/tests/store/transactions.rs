@@ -115,6 +115,18 @@ async fn a_transaction_is_applied_once_and_names_its_failed_write() -> Result<()
         assert_eq!([text("trireme-write"), text("trireme-applied")], [Some("1"), Some("no")]);
     }
 
+    let target = map("a").map(|target| v1::ObjectRef { namespace: String::new(), ..target });
+    let expect = Some(v1::object_condition::Expect::Absent(true));
+    let conditions = vec![v1::ObjectCondition { target, expect }];
+    let unplaced = v1::TransactRequest { conditions, ..transaction([put("/b")]) };
+    let refusal = transact(&channel, unplaced).await.unwrap_err();
+    assert!(
+        refusal.message().starts_with("condition 0: target.namespace is required"),
+        "{refusal}"
+    );
+    let refusal = transact(&channel, transaction([create("c", 5_000_000)])).await.unwrap_err();
+    assert!(refusal.message().ends_with("3145728"), "{refusal}");
+
     let conditions = vec![v1::ObjectCondition::default(); 1_000_000];
     let flood = v1::TransactRequest { conditions, ..Default::default() };
     let refusal = transact(&channel, flood).await.unwrap_err();

@@ -206,8 +206,6 @@ async fn what_cannot_be_atomic_is_refused_by_name() {
         ended.assert_fails(Some(1), code, words);
     }
 
-    let twice = server.transact(of(vec![put("/a/1", 0), delete_keys("/a/")])).await;
-    twice.assert_fails(Some(1), 400, "write 0 has the same key");
     let many = (0..101).map(|number| create(MAPS, &format!("m{number}"))).collect();
     server.transact(of(many)).await.assert_fails(None, 400, "at most 100 writes");
     let large = |name: &str| {
@@ -217,6 +215,25 @@ async fn what_cannot_be_atomic_is_refused_by_name() {
     let ended = server.transact(of(["a", "b", "c", "d"].map(large).into())).await;
     ended.assert_fails(Some(3), 413, "too large");
     assert_eq!(server.revision(), before);
+}
+
+#[tokio::test]
+async fn the_last_write_of_a_key_counts() {
+    let server = Server::new().await;
+    for (writes, expected) in [
+        (vec![delete_keys("/a/"), put("/a/2", 0), put("/a/", 0)], &["/a/", "/a/2", "/b"][..]),
+        (vec![put("/a/4", 0), delete_keys("/a/")], &["/b"]),
+        (vec![delete_keys("/a"), delete_keys("/a/2"), put("/a/2", 0)], &["/a/2", "/b"]),
+        (vec![delete_keys("/a"), put("/a/2", 0), delete_keys("/a/2")], &["/b"]),
+        (vec![put("/a/1", 7), put("/a/1", 0)], &["/a/1", "/a/2", "/a/3", "/b"]),
+    ] {
+        let old = ["/a/1", "/a/2", "/a/3", "/b"].map(|key| put(key, 0));
+        server.transact(of(old.into())).await.results();
+        server.transact(of(writes)).await.results();
+        let snapshot = server.store.snapshot();
+        let keys = snapshot.range(b"/", None).filter(|entry| !entry.key.starts_with(b"/registry/"));
+        assert_eq!(Vec::from_iter(keys.map(|entry| entry.key_bytes())), expected);
+    }
 }
 
 #[tokio::test]

@@ -39,6 +39,7 @@ pub(super) async fn read_authenticated(
     next: Next,
 ) -> Response {
     let deadline = deadline(&MetadataMap::from_headers(call.headers().clone()));
+    let is_transaction = call.uri().path() == transact::PATH;
     let read = match api.read_authenticated(call, OBJECT_BYTES_MAX, deadline).await {
         // A compressed body is read a second time, inflated. Its memory stays reserved meanwhile.
         Ok((call, _reservation)) if gzip::is_used(&call) => {
@@ -54,6 +55,7 @@ pub(super) async fn read_authenticated(
             drop(reservation);
             serve(account, call, next).await
         }
+        Err(status) if is_transaction && status.code == 413 => transact::too_large().into_http(),
         Err(status) => refusal(status).into_http(),
     }
 }

@@ -39,10 +39,14 @@ pub(super) struct Service {
     budget: Arc<GrantBudget>,
 }
 
+pub(super) fn too_large() -> Status {
+    refusal(api_rest::Status::too_large(BYTES_MAX))
+}
+
 /// Refuses an encoded request that is too large, or that would be once it is decoded.
 pub(super) fn check_size(message: &[u8]) -> Result<(), Status> {
     if message.len() > BYTES_MAX {
-        return Err(refusal(api_rest::Status::too_large(BYTES_MAX)));
+        return Err(too_large());
     }
     // One more field may ask for a dry run.
     if api_memory::count_fields(message) > WRITES_MAX + CONDITIONS_MAX + 1 {
@@ -78,6 +82,8 @@ impl Service {
         let (rest, request) = RestCall::of(request);
         let rest = rest.with_same_credentials();
         let targets: Vec<_> = request.writes.iter().map(target_of).collect();
+        let condition_targets =
+            Vec::from_iter(request.conditions.iter().map(|it| it.target.clone()));
         let transaction = read(&rest, request)?;
         let keys = key_operations(&transaction);
         if !keys.then.is_empty() {
@@ -93,15 +99,21 @@ impl Service {
 
         match call.run(transaction).await {
             Ok(done) => Ok(response(done, &targets).await),
-            Err(Failure { write, status }) => {
+            Err(Failure { write, condition, status }) => {
                 let mut refusal = failure(status["code"].as_u64().unwrap_or_default(), &status);
-                let Some(index) = write else { return Err(refusal) };
-                if let Some(Some(target)) = targets.get(index) {
+                let of_condition = condition.and_then(|index| condition_targets.get(index));
+                if let Some(Some(target)) =
+                    write.and_then(|index| targets.get(index)).or(of_condition)
+                {
                     let explained =
                         target::explain(routes, rest, target, Namespace::Required, refusal);
                     refusal = Box::pin(explained).await;
                 }
-                Err(of_write(index, refusal))
+                Err(match (write, condition) {
+                    (Some(index), _) => of_write(index, refusal),
+                    (None, Some(index)) => of_part("condition", index, refusal),
+                    (None, None) => refusal,
+                })
             }
         }
     }
@@ -124,10 +136,14 @@ impl Service {
 
 /// Names the write that has failed.
 fn of_write(index: usize, refusal: Status) -> Status {
-    let message = format!("write {index}: {}", refusal.message());
-    let mut metadata = refusal.metadata().clone();
-    metadata.insert(FAILED_WRITE, index.into());
-    Status::with_metadata(refusal.code(), message, metadata)
+    let mut refusal = of_part("write", index, refusal);
+    refusal.metadata_mut().insert(FAILED_WRITE, index.into());
+    refusal
+}
+
+fn of_part(part: &str, index: usize, refusal: Status) -> Status {
+    let message = format!("{part} {index}: {}", refusal.message());
+    Status::with_metadata(refusal.code(), message, refusal.metadata().clone())
 }
 
 /// `None` for a write of keys.
@@ -156,7 +172,9 @@ fn key_operations(transaction: &Transaction) -> Txn {
 fn read(rest: &RestCall, request: v1::TransactRequest) -> Result<Transaction, Status> {
     let v1::TransactRequest { compares, conditions, writes, dry_run } = request;
     let compares = compares.into_iter().map(txn::compare).collect::<Result<_, _>>();
-    let conditions = conditions.into_iter().map(|condition| read_condition(rest, condition));
+    let conditions = conditions.into_iter().enumerate().map(|(index, condition)| {
+        read_condition(rest, condition).map_err(|refusal| of_part("condition", index, refusal))
+    });
     let writes = writes.into_iter().enumerate().map(|(index, write)| {
         read_write(rest, write, dry_run)
             .map_err(|refusal| of_write(index, mark_not_applied(refusal)))
