@@ -18,7 +18,7 @@ pub use kubeconfig::{ConfigFiles, ReviewWebhook, Webhook, WebhookUsers};
 pub use options::{AccessOptions, Audit, AuditLog, RequestHeaders};
 
 pub use crate::audit::annotations::{annotate, annotate_with};
-pub use crate::audit::grpc_call::AuditedCall;
+pub use crate::audit::grpc_call::{AuditedCall, FAILED_WRITE};
 pub use crate::audit::policy::AuditPolicy;
 pub use crate::authentication::front_proxy::FrontProxy;
 pub use crate::authentication::oidc::configuration::{

@@ -15,6 +15,9 @@ use crate::{Api, Identity, Status, StatusReason};
 const GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const GRPC_MESSAGE: HeaderName = HeaderName::from_static("grpc-message");
 
+/// The metadata of a failed transaction that has the index of its failed write.
+pub const FAILED_WRITE: &str = "trireme-write";
+
 /// A request extension: the call is audited.
 #[derive(Clone, Copy, Debug)]
 pub struct AuditedCall {
@@ -78,6 +81,11 @@ fn refusal(response: &Response) -> Option<Status> {
         "4" => (504, StatusReason::Unknown),       // DEADLINE_EXCEEDED
         _ => (500, StatusReason::Unknown),
     };
+    // The message may quote a Secret. The write's own event has it, unless it does.
+    if let Some(index) = response.headers().get(FAILED_WRITE).and_then(|index| index.to_str().ok())
+    {
+        return Some(Status::new(code, reason, format!("write {index} has failed")));
+    }
     let message =
         percent_decode_str(header::text(response.headers(), GRPC_MESSAGE)).decode_utf8_lossy();
     Some(Status::new(code, reason, message))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use api_json::Value;
 use api_kinds::apiextensions::CUSTOM_RESOURCE_DEFINITION;
+use api_kinds::core::namespace::NAMESPACE;
 use axum::response::Response;
 use bytes::Bytes;
 use http::HeaderValue;
@@ -156,7 +157,10 @@ impl Prepared {
         // The handler sees this version, or a later one. If that is a later one, and it writes
         // nothing, the commit is refused.
         let key = context.key(&target.name);
-        let seen = api.store.snapshot().get(key.as_bytes()).map_or(0, |entry| entry.mod_revision);
+        let version = |key: &str| Some(api.store.snapshot().get(key.as_bytes())?.mod_revision);
+        let seen = version(&key).unwrap_or(0);
+        let namespace = NAMESPACE.key("", &context.namespace);
+        let seen_namespace = version(&namespace);
         let method = request.method().clone();
         let body = RequestBody::read(request).await?;
         let answer = target.route().run(api, context, &method, &query, &body).await;
@@ -166,6 +170,10 @@ impl Prepared {
         let mut reads = Vec::new();
         if staged.commands.is_empty() {
             reads.push((key.into(), seen));
+        }
+        // Later writes may take long, and an object must not outlast its namespace or its kind.
+        if staged.commands.iter().any(|command| command.expect == Expect::Absent) {
+            reads.extend(seen_namespace.map(|seen| (namespace.into(), seen)));
         }
         if let Some(version) = context.custom() {
             let name = format!("{}.{}", context.kind.plural, context.kind.group);

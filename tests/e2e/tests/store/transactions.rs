@@ -272,6 +272,14 @@ async fn the_audit_log_names_keys_and_who_has_impersonated() -> Result<()> {
     let txn = v1::TxnRequest { then: vec![v1::Op { op: Some(put) }], ..Default::default() };
     StoreClient::new(channel.clone()).txn(txn).await?;
 
+    let target = map("").map(|target| v1::ObjectRef { resource: "secrets".to_owned(), ..target });
+    let json = json!({"metadata": {"name": "s", "labels": {"a": "hush!"}}}).to_string().into();
+    let secret = Write::Create(v1::WriteObjectRequest { target, json, options: None });
+    assert!(
+        transact(&channel, transaction([secret])).await.unwrap_err().message().contains("hush")
+    );
+    assert!(!std::fs::read_to_string(&log)?.contains("hush"));
+
     let mut found = Vec::new();
     for line in std::fs::read_to_string(&log)?.lines() {
         let event: Value = serde_json::from_str(line)?;

@@ -79,6 +79,15 @@ async fn a_name_that_is_taken_meanwhile_fails_its_write() {
 }
 
 #[tokio::test]
+async fn no_object_is_created_in_a_namespace_that_is_deleted_meanwhile() {
+    let masters = Masters::new().await;
+    masters.other.post("/api/v1/namespaces", &named("n")).await.ok();
+    let writes = of(vec![create("/api/v1/namespaces/n/configmaps", "b")]);
+    let delete = async { masters.other.delete("/api/v1/namespaces/n", &json!({})).await.ok() };
+    masters.race(None, writes, delete).await.0.assert_fails(Some(0), 403, "being terminated");
+}
+
+#[tokio::test]
 async fn a_deposed_leader_writes_nothing() {
     let masters = Masters::new().await;
     masters.other.transact(of(vec![put("/lock", 0)])).await.results();

@@ -6,6 +6,7 @@ use api_proto::v1;
 use api_proto::v1::object_condition::Expect;
 use api_proto::v1::write::Write as Wire;
 use api_rest::Api;
+use api_rest::access::FAILED_WRITE;
 use api_rest::transaction::{
     BYTES_MAX, CONDITIONS_MAX, Call, Condition, Done, Expectation, Failure, Transaction,
     WRITES_MAX, Write,
@@ -29,9 +30,6 @@ use crate::target::{self, Namespace};
 use crate::{Options, audit, txn};
 
 pub(super) const PATH: &str = "/trireme.v1.Objects/Transact";
-
-/// Metadata: the index of the write that has failed.
-const FAILED_WRITE: &str = "trireme-write";
 
 pub(super) struct Service {
     api: Arc<Api>,
