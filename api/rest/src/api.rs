@@ -14,6 +14,7 @@ use crate::authorization::state::AuthorizationState;
 use crate::discovery::openapi_writer::OpenApiWriter;
 use crate::flow_control::configuration::FlowControl;
 use crate::request::allowance::Tenants;
+use crate::storage::conflict_queue::ConflictQueues;
 use crate::storage::lazy_index::LazyIndex;
 use crate::storage::pods_by_node::PodsByNode;
 use crate::storage::quota_queue::QuotaQueues;
@@ -38,6 +39,7 @@ pub struct Api {
     /// The cache of derived data, which the controllers use too.
     pub cache: &'static Cache,
     pub(crate) openapi: Arc<OpenApiWriter>,
+    pub(crate) conflict_queues: ConflictQueues,
     pub(crate) quota_queues: QuotaQueues,
     pub(crate) tenants: Tenants,
     pub(crate) shapes: ShapeCache,
@@ -61,6 +63,7 @@ impl Api {
             bootstrapped: AtomicBool::new(false),
             cache: &CACHE,
             openapi: Arc::default(),
+            conflict_queues: ConflictQueues::default(),
             quota_queues: QuotaQueues::default(),
             shapes: ShapeCache::default(),
         })

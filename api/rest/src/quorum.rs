@@ -199,6 +199,10 @@ impl Store for FailFastStore {
         self.store.status()
     }
 
+    fn commit_time(&self) -> Option<Duration> {
+        self.store.commit_time()
+    }
+
     fn memory_usage(&self) -> Option<MemoryUsage> {
         self.store.memory_usage()
     }

@@ -93,6 +93,11 @@ pub trait Store: Send + Sync + 'static {
     /// the applied index and the revision.
     fn status(&self) -> watch::Receiver<StoreStatus>;
 
+    /// The mean time that this member's recent proposals have taken; `None` when it measures none.
+    fn commit_time(&self) -> Option<Duration> {
+        None
+    }
+
     /// The size of the store and its memory budget; `None` when it has no budget.
     fn memory_usage(&self) -> Option<MemoryUsage> {
         None

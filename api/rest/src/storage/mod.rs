@@ -4,6 +4,7 @@
 pub(crate) mod attribution;
 pub(crate) mod cached_forms;
 pub(crate) mod codec;
+pub(crate) mod conflict_queue;
 mod index_refresh;
 pub(crate) mod lazy_index;
 mod partial_decoder;

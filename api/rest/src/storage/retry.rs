@@ -4,6 +4,9 @@
 //! The snapshot may be old. A write is safe all the same, for the store compares the object's
 //! revision. An answer without a write (nothing changes, or the object does not allow the change)
 //! is given only when a quorum knows no newer revision of the object.
+//!
+//! A write that loses a conflict is repeated until its deadline, in turns with the others that have
+//! lost one: see [`conflict_queue`](super::conflict_queue). A first attempt never waits.
 
 use std::sync::Arc;
 
@@ -11,12 +14,10 @@ use planted_bugs::planted;
 use raft_state::store::ReadLevel;
 use raft_state::{Entry, Refusal};
 
+use super::conflict_queue::Place;
 use super::write::WriteError;
 use crate::request::Context;
 use crate::{Api, Status};
-
-/// Attempts of an update while others write the same object.
-const ATTEMPTS: usize = 20;
 
 /// What a successful answer is based on.
 pub(crate) enum AnswerBasis {
@@ -38,16 +39,31 @@ where
 {
     let key = context.key(name);
     let mut snapshot = api.store.snapshot();
-    let mut attempt = 0;
+    let mut is_first = true;
+    let mut place: Option<Place<'_>> = None;
     loop {
-        attempt += 1;
+        let turn = match &place {
+            Some(place) => Some(Box::pin(place.turn()).await?),
+            None => None,
+        };
+        if turn.is_some() {
+            snapshot = api.store.snapshot();
+        }
+
         let found = snapshot.get(key.as_bytes());
         let seen_revision = found.map(|entry| entry.mod_revision);
-        let tried = match found {
-            Some(entry) => once(entry.clone()).await,
-            None => Err(WriteError::Refused(Refusal::NotFound)),
+        let tried = match (found, turn) {
+            (Some(entry), None) => once(entry.clone()).await,
+            (Some(entry), Some(turn)) => {
+                Box::pin(turn.attempt(Box::pin(once(entry.clone())), is_committed)).await
+            }
+            (None, _) => Err(WriteError::Refused(Refusal::NotFound)),
         };
-        let Some(level) = newer_state_needed(&tried, attempt) else { return answer(tried) };
+        let Some(level) = newer_state_needed(&tried, is_first) else { return answer(tried) };
+        is_first = false;
+        if place.is_none() && matches!(level, ReadLevel::AtLeast(_)) {
+            place = api.conflict_queues.join(&*api.store, &key, context.deadline);
+        }
 
         if let Some(first) = context.unconfirmed() {
             first.check(&*api.store)?;
@@ -70,12 +86,12 @@ where
 /// The read that must follow an attempt; `None` if its result is the answer.
 fn newer_state_needed<T>(
     tried: &Result<(T, AnswerBasis), WriteError>,
-    attempt: usize,
+    is_first: bool,
 ) -> Option<ReadLevel> {
     match tried {
         // The store found the conflict after the request had come, so the revision that it names is
         // as good as one that a quorum confirms, and needs no round trip.
-        Err(WriteError::Refused(Refusal::Conflict { mod_revision })) if attempt < ATTEMPTS => {
+        Err(WriteError::Refused(Refusal::Conflict { mod_revision })) => {
             Some(ReadLevel::AtLeast(*mod_revision))
         }
         Ok((_, AnswerBasis::Snapshot)) if planted!(NoChangeAsSeen) => None,
@@ -83,12 +99,16 @@ fn newer_state_needed<T>(
         // one master, and updates it through another, which would answer "not found".
         Ok((_, AnswerBasis::Snapshot))
         | Err(WriteError::OnSnapshot(_) | WriteError::Refused(Refusal::NotFound)) => {
-            (attempt == 1).then_some(ReadLevel::Linearizable)
+            is_first.then_some(ReadLevel::Linearizable)
         }
         Ok((_, AnswerBasis::Committed)) | Err(WriteError::Refused(_) | WriteError::Final(_)) => {
             None
         }
     }
+}
+
+fn is_committed<T>(tried: &Result<(T, AnswerBasis), WriteError>) -> bool {
+    matches!(tried, Ok((_, AnswerBasis::Committed)))
 }
 
 fn answer<T>(tried: Result<(T, AnswerBasis), WriteError>) -> Result<T, WriteError> {

@@ -30,8 +30,6 @@ use crate::request::{Context, RequestBody};
 use crate::storage::codec;
 use crate::{Api, Identity, Status, StatusReason};
 
-/// Attempts of an eviction while the pod or its budget changes (`EvictionsRetry`).
-const ATTEMPTS: usize = 20;
 /// Evictions that the budget's controller has not confirmed (`MaxDisruptedPodSize`).
 const DISRUPTED_MAX: usize = 2000;
 /// `Retry-After` while the controller has not processed a budget, in seconds, as in Kubernetes.
@@ -84,9 +82,8 @@ pub(crate) async fn evict(
     name: &str,
     options: &DeleteOptions,
 ) -> Result<Deleted, Status> {
-    let mut attempt = 0;
+    let mut conflict_at = None;
     loop {
-        attempt += 1;
         let read = api.store.read(ReadLevel::Linearizable, context.deadline).await;
         let snapshot = read.map_err(|error| Status::from_read_error(&error, None))?;
         let entry = snapshot
@@ -106,13 +103,14 @@ pub(crate) async fn evict(
                 let outcome =
                     delete_pod(api, context, name, &pinned(options, entry.mod_revision)).await;
                 // A conflict is retried, unless the client's own preconditions may have caused it.
-                let may_retry = options.resource_version.is_none()
+                // A second one at the same revision is a webhook's answer.
+                let may_retry = conflict_at != Some(entry.mod_revision)
+                    && options.resource_version.is_none()
                     && options.uid.as_deref().is_none_or(|uid| pod.metadata().uid() == uid);
                 match outcome {
-                    Err(status)
-                        if status.reason == StatusReason::Conflict
-                            && may_retry
-                            && attempt < ATTEMPTS => {}
+                    Err(status) if status.reason == StatusReason::Conflict && may_retry => {
+                        conflict_at = Some(entry.mod_revision);
+                    }
                     outcome => return outcome,
                 }
             }
@@ -177,14 +175,7 @@ async fn evict_by_budget(
     let make = |budget: &Value| {
         with_disruption(PodDisruptionBudget::of(budget), name, since_us).map(View::into_json)
     };
-    for attempt in 1.. {
-        match update::run(api, &own, budget_name, Change::new("status", &make)).await {
-            Ok(_) => break,
-            // `kubectl drain` evicts many pods of one budget at once.
-            Err(status) if status.reason == StatusReason::Conflict && attempt < ATTEMPTS => {}
-            Err(status) => return Err(status),
-        }
-    }
+    update::run(api, &own, budget_name, Change::new("status", &make)).await?;
 
     delete_pod(api, context, name, options).await
 }

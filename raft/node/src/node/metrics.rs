@@ -81,11 +81,35 @@ impl Histogram {
     }
 }
 
+/// An exponential moving average of durations. Of two concurrent samples, one may be lost.
+#[derive(Debug, Default)]
+pub(crate) struct MovingAverage {
+    mean_us: AtomicU64,
+}
+
+impl MovingAverage {
+    /// A sample has one part in this many, as in TCP's smoothed round trip.
+    const PARTS: u64 = 8;
+
+    pub(crate) fn record(&self, duration: Duration) {
+        let sample_us = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
+        let mean_us = self.mean_us.load(Ordering::Relaxed);
+        let next_us = mean_us - mean_us / Self::PARTS + sample_us / Self::PARTS;
+        self.mean_us.store(next_us, Ordering::Relaxed);
+    }
+
+    pub(crate) fn mean(&self) -> Duration {
+        Duration::from_micros(self.mean_us.load(Ordering::Relaxed))
+    }
+}
+
 /// Counters and histograms of one member. Durations are microseconds.
 #[derive(Debug, Default)]
 pub struct Metrics {
     /// From `propose` to its outcome, applied on this member.
     pub propose_us: Histogram,
+    /// The same time, of the last few proposals.
+    pub(crate) recent_proposals: MovingAverage,
     /// From the proposal of an entry to its commit, at the leader.
     pub commit_us: Histogram,
     /// Proposals that shared an entry, at the leader.

@@ -277,6 +277,10 @@ impl Store for Node {
         })
     }
 
+    fn commit_time(&self) -> Option<Duration> {
+        Some(self.context.metrics.recent_proposals.mean())
+    }
+
     fn memory_usage(&self) -> Option<MemoryUsage> {
         let AppliedState { size_bytes, voter_memory_bytes, .. } = *self.context.applied.borrow();
         // A new cluster has not stored the voters' memory yet.

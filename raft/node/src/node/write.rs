@@ -58,7 +58,9 @@ impl Node {
         }
         match tokio::time::timeout_at(deadline.into(), outcomes).await {
             Ok(Ok(outcomes)) => {
-                self.context.metrics.propose_us.record_elapsed(started);
+                let taken = started.elapsed();
+                self.context.metrics.propose_us.record_duration(taken);
+                self.context.metrics.recent_proposals.record(taken);
                 Ok(outcomes)
             }
             Ok(Err(_)) => Err(pending.stopping()),
