@@ -651,7 +651,7 @@ mod tests {
     use tests_solo::TestKeyring;
 
     use super::*;
-    use crate::page_reader::read_page;
+    use crate::page_reader::read_keys;
 
     #[test]
     fn operations_on_a_replaced_state_finish() {
@@ -667,7 +667,7 @@ mod tests {
         begun.put_cf_opt(family(&begun, META), b"key", b"value", &unlogged()).unwrap();
         store.install(&received, checkpoint).unwrap();
         flush(&begun).expect("its files stay");
-        assert!(read_page(&begun, RevisionKey::after(0), 1).unwrap().changes.is_empty());
+        assert!(read_keys(&begun, RevisionKey::after(0), 1).unwrap().changes().is_empty());
         drop(begun);
         assert!(!directory_of(directory.path(), 0).exists());
         assert!(directory_of(directory.path(), 1).exists());

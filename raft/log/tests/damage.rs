@@ -12,7 +12,6 @@ use std::sync::{Arc, mpsc};
 
 use bytes::Bytes;
 use raft_log::{LastApplied, Log, RecoveredLog, StateStore};
-use raft_state::history::History;
 use raft_state::{
     Action, Command, CommandId, Expect, ObjectCommand, Payload, RevisionKey, SequencedCommand,
     State,
@@ -30,7 +29,7 @@ struct Truth {
     /// The state hash by applied index.
     hashes: BTreeMap<u64, u128>,
     applied: LastApplied,
-    /// The changes that [`History`] returns.
+    /// The changes that watches can read.
     history: Vec<(u64, u32, Bytes)>,
 }
 
@@ -102,7 +101,7 @@ fn fill_state(root: &Path, checkpoint: &Path) -> (BTreeMap<u64, u128>, LastAppli
 }
 
 async fn history(store: &StateStore) -> Vec<(u64, u32, Bytes)> {
-    let page = store.page(RevisionKey::after(0), usize::MAX).await.unwrap().changes;
+    let page = crate::history::changes(store, RevisionKey::after(0), usize::MAX).await.unwrap();
     page.into_iter().map(|stored| (stored.at.revision, stored.at.sub, stored.record.key)).collect()
 }
 

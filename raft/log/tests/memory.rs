@@ -235,11 +235,11 @@ async fn a_refused_or_interrupted_bulk_deletion_changes_nothing() {
         ..StateDelta::default()
     });
     let next = RevisionKey::after(before.revision());
-    assert!(member.store.page(next, 10).await.unwrap().changes.is_empty());
+    assert!(member.store.keys(next, 10).await.unwrap().changes().is_empty());
     let mut member = member.restart(root.path());
     assert!(member.state.snapshot().between(&jobs()).eq(before.between(&jobs())));
     member.run(txn(vec![put("other")]));
-    assert_eq!(member.store.page(next, 10).await.unwrap().changes.len(), 1);
+    assert_eq!(member.store.keys(next, 10).await.unwrap().changes().len(), 1);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_log::{HeldFiles, LastApplied, Loss, Salvage, StateStore};
-use raft_state::history::{History, StoredChange};
+use raft_state::history::StoredChange;
 use raft_state::object_history::{Change, HistoryReader, HistoryTable, Replaced, Scope};
 use raft_state::{
     Action, Command, CommandId, Expect, HistoryCommand, Keyring, ObjectCommand, Payload, Revision,
@@ -90,11 +90,11 @@ impl Member {
         let mut all: Vec<StoredChange> = Vec::new();
         loop {
             let last = all.last().map_or(revision, |last| last.at.revision);
-            let page = self.store.page(RevisionKey::after(last), 100).await.ok()?;
-            if page.changes.is_empty() {
+            let page = crate::history::changes(&self.store, RevisionKey::after(last), 100).await?;
+            if page.is_empty() {
                 return Some(all);
             }
-            all.extend(page.changes);
+            all.extend(page);
         }
     }
 

@@ -88,7 +88,7 @@ fn installing_a_snapshot_disturbs_no_other_operation() {
         scope.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
             while !over() {
-                runtime.block_on(store.page(RevisionKey::after(0), 10)).unwrap();
+                runtime.block_on(store.keys(RevisionKey::after(0), 10)).unwrap();
             }
         });
     });

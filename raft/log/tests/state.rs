@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use raft_log::{DataDirectory, Error, LastApplied, StateStore, VerifiedCheckpoint};
-use raft_state::history::History;
 use raft_state::object_history::{HistoryReader, HistoryTable, PastVersion, Scope};
 use raft_state::store::PastRead;
 use raft_state::txn::{Op, Put};
@@ -14,6 +13,8 @@ use raft_state::{
     Payload, RevisionKey, SequencedCommand, Snapshot, State, Txn, WatchCache,
 };
 use tests_solo::TestKeyring;
+
+use crate::history::changes;
 
 const SECRET: &str = "correct-horse-battery-staple";
 
@@ -218,18 +219,15 @@ async fn history_reaches_down_to_the_compaction_floor() {
     let directory = tempfile::tempdir().unwrap();
     let (mut world, _) = World::open(directory.path());
     fill(&mut world);
-    let page = world.store.page(RevisionKey::after(10), 5).await.unwrap().changes;
+    let page = changes(&world.store, RevisionKey::after(10), 5).await.unwrap();
     assert_eq!(page.iter().map(|s| s.at.revision).collect::<Vec<_>>(), [11, 12, 13, 14, 15]);
     assert!(page.iter().all(|stored| stored.event(&TestKeyring).is_some()));
     world.run(Command::Compact { revision: 30 });
     let live = world.live();
     assert!(
-        world
-            .store
-            .page(RevisionKey::after(30), 3)
+        changes(&world.store, RevisionKey::after(30), 3)
             .await
             .unwrap()
-            .changes
             .iter()
             .all(|stored| stored.event(&TestKeyring).is_some())
     );
@@ -246,7 +244,7 @@ async fn a_deletion_at_the_floor_is_kept_until_the_next_compaction() {
     world.delete("a");
     world.put("b", plain("other"));
     world.run(Command::Compact { revision: 3 });
-    let page = world.store.page(RevisionKey::after(2), 10).await.unwrap().changes;
+    let page = changes(&world.store, RevisionKey::after(2), 10).await.unwrap();
     assert_eq!(page.iter().map(|stored| stored.at.revision).collect::<Vec<_>>(), [3, 4]);
     assert!(page[0].event(&TestKeyring).is_none(), "the version before is compacted");
     let event = page[0].event_without_previous(&TestKeyring).unwrap();
@@ -257,7 +255,7 @@ async fn a_deletion_at_the_floor_is_kept_until_the_next_compaction() {
     let (mut world, _) = World::open(directory.path());
     assert_eq!(world.live(), live);
     world.run(Command::Compact { revision: 4 });
-    assert_eq!(world.store.page(RevisionKey::after(0), 10).await.unwrap().changes.len(), 1);
+    assert_eq!(changes(&world.store, RevisionKey::after(0), 10).await.unwrap().len(), 1);
 }
 
 #[test]
@@ -318,12 +316,12 @@ async fn transactions_and_leases_survive_a_restart() {
     assert_eq!(snapshot.leases().keys().copied().collect::<Vec<_>>(), [5]);
     assert_eq!(snapshot.attached(5).collect::<Vec<_>>(), ["c"]);
     // A page holds whole revisions, with the versions before.
-    let page = world.store.page(RevisionKey::after(1), 1).await.unwrap().changes;
+    let page = changes(&world.store, RevisionKey::after(1), 1).await.unwrap();
     assert_eq!(
         page.iter().map(|s| (s.at.revision, s.at.sub)).collect::<Vec<_>>(),
         [(2, 0), (2, 1), (2, 2)]
     );
-    let page = world.store.page(RevisionKey::after(2), 10).await.unwrap().changes;
+    let page = changes(&world.store, RevisionKey::after(2), 10).await.unwrap();
     assert!(page.iter().all(|stored| stored.previous.is_some()));
     // The keys of a lease go at one revision, after a restart too.
     assert_eq!(

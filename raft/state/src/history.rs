@@ -1,20 +1,26 @@
 //! History: past events from stored versions, for watches and reads that are behind the watch
 //! cache.
 
+mod key_page;
 pub(crate) mod version_index;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+pub use self::key_page::{ChangedKey, KeyPage};
 use crate::Revision;
 use crate::entry::Entry;
-use crate::event::Event;
+use crate::event::{CHANGE_OVERHEAD_BYTES, Event};
 use crate::keyring::Keyring;
 use crate::object_history::Unreadable;
 use crate::payload::Payload;
 use crate::store::{BoxFuture, WatchError};
 use crate::version_record::{RevisionKey, VersionRecord};
+
+/// One [`read_changes`] ends with the change that reaches this size, because each watch that is
+/// behind may read its own.
+const CHANGES_BYTES_MAX: usize = 1 << 20;
 
 /// Bounds the values of one [`walk_back`], which are in memory twice until they are decoded.
 const WALK_BYTES_MAX: usize = 1 << 20;
@@ -26,24 +32,22 @@ pub struct StoredChange {
     pub at: RevisionKey,
     /// The new version.
     pub record: VersionRecord,
-    /// The superseded version, unless it is compacted.
+    /// The superseded version, unless it is compacted or was not asked for.
     pub previous: Option<VersionRecord>,
-}
-
-/// Stored changes in ascending order: whole revisions, or a part of one large revision.
-#[derive(Clone, Debug, Default)]
-pub struct ChangePage {
-    pub changes: Vec<StoredChange>,
-    /// The next change of the same revision, when the page ends within one.
-    pub rest: Option<RevisionKey>,
 }
 
 /// Access to stored versions by revision. Implementations do not block the caller's thread. A read
 /// that meets damage fails: it never leaves a version out.
 pub trait History: Send + Sync + 'static {
-    /// Reads about `max` changes from `first` on, fewer of large values.
-    fn page(&self, first: RevisionKey, max: usize)
-    -> BoxFuture<'_, Result<ChangePage, Unreadable>>;
+    /// Reads the keys of about `max` changes from `first` on.
+    fn keys(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, Result<KeyPage, Unreadable>>;
+
+    /// The result of [`read_changes`] over the stored versions.
+    fn changes(
+        &self,
+        wanted: Vec<RevisionKey>,
+        with_previous: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredChange>>, Unreadable>>;
 
     /// The result of [`walk_back`] over the stored versions.
     fn versions_at(
@@ -58,6 +62,41 @@ impl From<Unreadable> for WatchError {
     fn from(error: Unreadable) -> Self {
         Self::Stopping(error.to_string())
     }
+}
+
+/// Reads the `wanted` changes with `get`, and the versions that they superseded with
+/// `get_previous`. It ends early after a megabyte. `None` when a change is missing, because it is
+/// compacted.
+///
+/// # Errors
+/// The first error of a read.
+pub fn read_changes<E>(
+    wanted: &[RevisionKey],
+    with_previous: bool,
+    mut get: impl FnMut(RevisionKey) -> Result<Option<VersionRecord>, E>,
+    mut get_previous: impl FnMut(RevisionKey) -> Result<Option<VersionRecord>, E>,
+) -> Result<Option<Vec<StoredChange>>, E> {
+    let mut changes = Vec::new();
+    let mut bytes = 0;
+    for &at in wanted {
+        let Some(record) = get(at)? else { return Ok(None) };
+        let previous = match record.previous {
+            Some(previous) if with_previous => get_previous(previous)?,
+            _ => None,
+        };
+
+        bytes += CHANGE_OVERHEAD_BYTES + record_bytes(&record);
+        bytes += previous.as_ref().map_or(0, record_bytes);
+        changes.push(StoredChange { at, record, previous });
+        if bytes >= CHANGES_BYTES_MAX {
+            break;
+        }
+    }
+    Ok(Some(changes))
+}
+
+fn record_bytes(record: &VersionRecord) -> usize {
+    record.key.len() + record.payload.as_ref().map_or(0, Payload::len)
 }
 
 /// A version with its storage key.
@@ -82,7 +121,7 @@ pub fn walk_back(
     let mut bytes = 0;
     for at in later {
         let (at, record) = walk(*at)?;
-        bytes += record.key.len() + record.payload.as_ref().map_or(0, Payload::len);
+        bytes += record_bytes(&record);
         found.push((at, record));
         if bytes >= WALK_BYTES_MAX {
             break;

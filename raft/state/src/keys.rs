@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub const RESERVED_KEY: &[u8] = b"";
 
 /// A range of keys: one key, or an interval.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct KeyRange {
     /// The first key.
     pub start: Bytes,
@@ -18,7 +18,7 @@ pub struct KeyRange {
 }
 
 /// The end of a [`KeyRange`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RangeEnd {
     /// The range holds the start key only.
     Same,

@@ -1,6 +1,8 @@
 //! The value of a key as it is proposed, logged and stored: an object's JSON, the same encrypted,
 //! or opaque bytes.
 
+use std::ops::Deref;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -30,7 +32,7 @@ pub enum Payload<B = Bytes> {
     Opaque(B),
 }
 
-impl Payload {
+impl<B: Deref<Target = [u8]>> Payload<B> {
     /// Length in bytes, as stored.
     pub fn len(&self) -> usize {
         match self {

@@ -8,6 +8,8 @@
 mod cursor;
 mod past_reads;
 mod recent_events;
+mod shared_pages;
+mod stored_events;
 mod subscriptions;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
@@ -17,13 +19,12 @@ use tokio::sync::{Notify, watch};
 
 use self::cursor::WatchCacheCursor;
 use self::recent_events::RecentEvents;
+use self::shared_pages::SharedPages;
+use self::stored_events::{EventPage, Selection};
 use self::subscriptions::{Subscriptions, Wakeups};
-use crate::history::{ChangePage, History, StoredChange};
+use crate::history::{History, KeyPage};
 use crate::store::{Cursor, WatchError};
-use crate::{Event, Keyring, Revision, RevisionKey, Snapshot};
-
-/// The number of changes read from disk at a time: a page takes about a millisecond.
-const HISTORY_PAGE: usize = 512;
+use crate::{Event, Keyring, Revision, Snapshot};
 
 /// The watch cache of a member.
 pub struct WatchCache {
@@ -36,6 +37,9 @@ pub struct WatchCache {
     revision: watch::Sender<Revision>,
     stopped: watch::Sender<Option<String>>,
     history: Arc<dyn History>,
+    key_pages: SharedPages<(), KeyPage>,
+    /// By what a cursor selects, and the number of events that it takes at a time.
+    event_pages: SharedPages<(Selection, usize), EventPage>,
     keyring: Arc<dyn Keyring>,
 }
 
@@ -55,6 +59,8 @@ impl WatchCache {
             revision: watch::Sender::new(revision),
             stopped: watch::Sender::new(None),
             history,
+            key_pages: SharedPages::default(),
+            event_pages: SharedPages::default(),
             keyring,
         })
     }
@@ -77,6 +83,7 @@ impl WatchCache {
 
     /// Starts over after a snapshot was installed, with an empty ring.
     pub fn reset(&self, snapshot: Snapshot) {
+        self.drop_pages();
         let mut subscriptions = self.subscriptions();
         let wakeups = subscriptions.end_all();
         if !planted!(EventsKeptAcrossSnapshot) {
@@ -115,6 +122,7 @@ impl WatchCache {
     /// periodically to free memory; watchers that need such events read stored versions.
     pub fn drop_old(&self) {
         self.ring.write().unwrap_or_else(PoisonError::into_inner).drop_old();
+        self.drop_pages();
     }
 
     /// Ends every watch with a reason.
@@ -133,47 +141,6 @@ impl WatchCache {
     /// The latest revision; changes can be awaited.
     pub fn revision(&self) -> watch::Receiver<Revision> {
         self.revision.subscribe()
-    }
-
-    /// One page of history as events, and the next change when it ends within a revision. Empty
-    /// only when there are none.
-    async fn stored_events(
-        &self,
-        first: RevisionKey,
-        oldest: OldestEvent,
-    ) -> Result<(Vec<Event>, Option<RevisionKey>), WatchError> {
-        let after = first.revision - 1;
-        self.check_not_compacted(after, oldest)?;
-        let ChangePage { changes: mut page, rest } = self.history.page(first, HISTORY_PAGE).await?;
-        // The page may lack versions that were compacted while it was read.
-        let floor = self.check_not_compacted(after, oldest)?;
-        if planted!(DeletionLostInHistory) {
-            page.retain(|stored| stored.record.payload.is_some());
-        }
-
-        let latest = self.snapshot();
-        let event = |stored: &StoredChange| {
-            let mut event = if stored.at.revision <= floor {
-                stored.event_without_previous(&*self.keyring)?
-            } else {
-                stored.event(&*self.keyring)?
-            };
-            // The controllers keep entries, which must not be second copies of the live ones.
-            if let Some(live) =
-                latest.get(&event.entry.key).filter(|live| live.revision_key() == stored.at)
-            {
-                event.entry = live.clone();
-            }
-            Some(event)
-        };
-
-        match page.iter().map(event).collect() {
-            Some(events) => Ok((events, rest)),
-            None if page.iter().any(StoredChange::is_compacted) => Err(self.compacted(after).await),
-            None => Err(WatchError::Stopping(format!(
-                "an event after revision {after} cannot be decrypted"
-            ))),
-        }
     }
 
     /// Checks that no event above `after` is compacted, and returns the compaction floor.

@@ -1,10 +1,11 @@
 //! The store of a single process.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use raft_state::history::{ChangePage, History, StoredChange, StoredVersion, walk_back};
+use raft_state::history::{History, KeyPage, StoredChange, StoredVersion, read_changes, walk_back};
 use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::{
     BoxFuture, Cursor, LeaseTime, PastRead, PastState, ProposeError, ReadError, ReadLevel, Store,
@@ -19,18 +20,25 @@ use tokio::sync::watch;
 use crate::history_image::HistoryImage;
 use crate::keyring::TestKeyring;
 
-/// A revision with more changes is read in parts, about as from a disk.
-const PART_CHANGES: u32 = 2000;
-
 /// Every version of every key, and the history of objects, in memory.
 #[derive(Default)]
-struct Versions(Mutex<BTreeMap<RevisionKey, VersionRecord>>, Mutex<HistoryImage>);
+struct Versions {
+    records: Mutex<BTreeMap<RevisionKey, VersionRecord>>,
+    history: Mutex<HistoryImage>,
+    /// See [`Solo::versions_read`].
+    read: AtomicUsize,
+}
 
 impl Versions {
+    fn get(&self, at: RevisionKey) -> Option<VersionRecord> {
+        self.read.fetch_add(1, Ordering::Relaxed);
+        self.records.lock().unwrap_or_else(PoisonError::into_inner).get(&at).cloned()
+    }
+
     fn write(&self, delta: &StateDelta) {
-        let mut versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut versions = self.records.lock().unwrap_or_else(PoisonError::into_inner);
         versions.extend(delta.all_records());
-        let mut history = self.1.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut history = self.history.lock().unwrap_or_else(PoisonError::into_inner);
         history.write(&delta.history, |at| versions[&at].clone());
         if delta.history.coverage.is_some() {
             history.delete_expired();
@@ -40,7 +48,7 @@ impl Versions {
 
 impl HistoryTable for Versions {
     fn read(&self, read: &mut dyn FnMut(&mut dyn Rows)) {
-        let mut rows = self.1.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mut rows = self.history.lock().unwrap_or_else(PoisonError::into_inner).clone();
         read(&mut rows);
     }
 }
@@ -51,35 +59,31 @@ impl History for Versions {
         later: Vec<RevisionKey>,
         revision: Revision,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
-        let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let versions = self.records.lock().unwrap_or_else(PoisonError::into_inner);
         let found = walk_back(&later, revision, |at| versions.get(&at).cloned());
         Box::pin(std::future::ready(Ok(found)))
     }
 
-    fn page(
-        &self,
-        first: RevisionKey,
-        max: usize,
-    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
-        let versions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut stored = versions.range(first..).peekable();
-        let mut changes: Vec<StoredChange> = Vec::new();
-        let is_large =
-            |revision| versions.contains_key(&RevisionKey { revision, sub: PART_CHANGES });
-        while let Some((at, record)) = stored.next_if(|(at, _)| match changes.last() {
-            None => true,
-            Some(last) if last.at.revision == at.revision => !at.sub.is_multiple_of(PART_CHANGES),
-            Some(last) => {
-                changes.len() <= max && !is_large(last.at.revision) && !is_large(at.revision)
+    fn keys(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, Result<KeyPage, Unreadable>> {
+        let versions = self.records.lock().unwrap_or_else(PoisonError::into_inner);
+        // No version is ever deleted here.
+        let mut page = KeyPage::new(max, 0);
+        for (at, record) in versions.range(first..) {
+            if !page.push(*at, record) {
+                break;
             }
-        }) {
-            let previous = record.previous.and_then(|previous| versions.get(&previous).cloned());
-            changes.push(StoredChange { at: *at, record: record.clone(), previous });
         }
-        let rest = stored.peek().map(|(at, _)| **at);
-        let rest =
-            rest.filter(|at| changes.last().is_some_and(|last| last.at.revision == at.revision));
-        Box::pin(std::future::ready(Ok(ChangePage { changes, rest })))
+        self.read.fetch_add(page.changes().len(), Ordering::Relaxed);
+        Box::pin(std::future::ready(Ok(page)))
+    }
+
+    fn changes(
+        &self,
+        wanted: Vec<RevisionKey>,
+        with_previous: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredChange>>, Unreadable>> {
+        let get = |at| Ok(self.get(at));
+        Box::pin(std::future::ready(read_changes(&wanted, with_previous, get, get)))
     }
 }
 
@@ -125,6 +129,11 @@ impl Solo {
     /// Drops old events from memory, as a member does periodically.
     pub fn drop_old(&self) {
         self.watch_cache.drop_old();
+    }
+
+    /// The number of stored versions that watches and old reads have decoded so far.
+    pub fn versions_read(&self) -> usize {
+        self.versions.read.load(Ordering::Relaxed)
     }
 
     /// The watch cache, for what a member's tasks do with it.

@@ -1,7 +1,7 @@
 //! Reads of the past: old versions, and the history of objects. One that meets damage or a
 //! [loss](crate::Loss) fails alone.
 
-use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
+use raft_state::history::{History, KeyPage, StoredChange, StoredVersion, read_changes, walk_back};
 use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::BoxFuture;
 use raft_state::{Revision, RevisionKey};
@@ -9,7 +9,7 @@ use rocksdb::DB;
 
 use super::StateStore;
 use crate::Error;
-use crate::page_reader::read_page;
+use crate::page_reader::{VersionLookup, read_keys, read_version};
 use crate::state_format::{VERSIONS, family, read_record, version_key};
 
 fn lost() -> Unreadable {
@@ -30,13 +30,21 @@ impl HistoryTable for StateStore {
 }
 
 impl History for StateStore {
-    fn page(
-        &self,
-        first: RevisionKey,
-        max: usize,
-    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
+    fn keys(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, Result<KeyPage, Unreadable>> {
         let after = first.revision.saturating_sub(1);
-        Box::pin(self.read_versions(after, move |db| read_page(db, first, max)))
+        Box::pin(self.read_versions(after, move |db| read_keys(db, first, max)))
+    }
+
+    fn changes(
+        &self,
+        wanted: Vec<RevisionKey>,
+        with_previous: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredChange>>, Unreadable>> {
+        let after = wanted.first().map_or(0, |first| first.revision.saturating_sub(1));
+        Box::pin(self.read_versions(after, move |db| {
+            let mut lookup = VersionLookup::new(db, wanted.len());
+            read_changes(&wanted, with_previous, |at| lookup.get(at), |at| read_version(db, at))
+        }))
     }
 
     fn versions_at(
@@ -107,7 +115,7 @@ mod tests {
         let flag = is_reported.clone();
         store
             .on_unreadable(Box::new(move |error| flag.store(error.is_damage(), Ordering::Release)));
-        assert!(store.page(RevisionKey::after(1), 10).await.is_err());
+        assert!(store.keys(RevisionKey::after(1), 10).await.is_err());
         assert!(is_reported.load(Ordering::Acquire));
     }
 }

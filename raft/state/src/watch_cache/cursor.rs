@@ -9,16 +9,15 @@ use std::pin::pin;
 use std::sync::{Arc, PoisonError};
 use std::task::Poll;
 
+use bytes::Bytes;
 use planted_bugs::planted;
 
+use super::stored_events::{EventPage, Selection};
 use super::subscriptions::Subscription;
 use super::{OldestEvent, WatchCache};
 use crate::store::{BoxFuture, Cursor, DiskReadLimit, DiskReadPermit, EventBatch, WatchError};
-use crate::{Event, Revision, RevisionKey};
+use crate::{Event, KeyRange, Revision, RevisionKey};
 
-/// A batch reads no further page once it has read this many bytes from disk. Its events are its
-/// watcher's own copy, and the watcher may keep an old snapshot until it gets a batch.
-const HISTORY_BYTES_MAX: usize = 1 << 20;
 /// The controllers' prefix. Every write wakes its cursors, because the controllers keep a snapshot
 /// until their next batch.
 const ALL_OBJECTS: &[u8] = b"/registry/";
@@ -27,14 +26,14 @@ const ALL_OBJECTS: &[u8] = b"/registry/";
 pub(super) struct WatchCacheCursor {
     cache: Arc<WatchCache>,
     prefix: Arc<[u8]>,
+    /// What it reads from disk.
+    selection: Selection,
     /// The prefix of its subscriptions.
     woken_by: Arc<[u8]>,
     /// Every event of the prefix up to this revision was taken.
     position: Revision,
     /// The next change, when a part of the revision after `position` was taken.
     rest: Option<RevisionKey>,
-    /// Whether the last batch has ended within a transaction.
-    is_within_transaction: bool,
     oldest: OldestEvent,
     /// `None` while it has events to read.
     subscription: Option<Arc<Subscription>>,
@@ -44,14 +43,6 @@ pub(super) struct WatchCacheCursor {
     permit: Option<Box<dyn DiskReadPermit>>,
 }
 
-/// The sizes of the events that one batch has read from disk.
-#[derive(Default)]
-struct DiskBytes {
-    read: usize,
-    /// The part of `read` that has the prefix, and that the batch keeps.
-    copied: usize,
-}
-
 impl WatchCacheCursor {
     pub(super) fn new(
         cache: Arc<WatchCache>,
@@ -59,14 +50,15 @@ impl WatchCacheCursor {
         after: Revision,
         oldest: OldestEvent,
     ) -> Self {
+        let keys = KeyRange::prefix(Bytes::copy_from_slice(prefix));
         let prefix = Arc::<[u8]>::from(prefix);
         let mut cursor = Self {
             cache,
             woken_by: if *prefix == *ALL_OBJECTS { Arc::default() } else { prefix.clone() },
             prefix,
+            selection: Selection { keys, with_previous: true },
             position: after,
             rest: None,
-            is_within_transaction: false,
             oldest,
             subscription: None,
             wants_progress: false,
@@ -84,11 +76,11 @@ impl WatchCacheCursor {
         subscriptions.revision
     }
 
-    /// Takes the events that are there, without waiting for more: from the ring, or page by page
-    /// from disk while the position is behind it.
+    /// Takes the events that are there, without waiting for more: from the ring, or one page from
+    /// disk while the position is behind it. The watcher may keep an old snapshot until it gets a
+    /// batch.
     async fn take(&mut self, max: usize, stop_at: Revision) -> Result<EventBatch, WatchError> {
         let mut batch = EventBatch::empty(self.position);
-        let mut bytes = DiskBytes::default();
         let mut permit = None;
         loop {
             if self.take_from_ring(max, &mut batch) {
@@ -96,25 +88,27 @@ impl WatchCacheCursor {
                     batch.progress = batch.progress.max(stop_at);
                 }
             } else {
-                if let (None, Some(limit)) = (&permit, &self.limit) {
+                if let Some(limit) = &self.limit {
                     permit = Some(limit.reserve().await);
                 }
                 let first = RevisionKey::after(batch.progress);
-                let (page, rest) = self.cache.stored_events(first, self.oldest).await?;
-                if let Some(rest) = rest {
+                let page =
+                    self.cache.stored_events(first, &self.selection, max, self.oldest).await?;
+                if let Some(rest) = page.rest {
                     // The next calls take this revision in parts, all with this permit.
                     self.permit = permit;
                     self.rest = Some(RevisionKey { sub: 0, ..rest });
                     self.position = batch.progress;
                     return Ok(EventBatch { is_within_transaction: true, ..batch });
                 }
-                self.take_from_page(page, max, &mut batch, &mut bytes);
+                if let Some(permit) = &mut permit {
+                    permit.keep(page.events.iter().map(Event::size_bytes).sum());
+                }
+                self.take_from_page(page, &mut batch);
+                break;
             }
 
-            let is_full = batch.events.len() >= max || bytes.read >= HISTORY_BYTES_MAX;
-            // The caller may hold events back until their transaction ends.
-            let completes = self.is_within_transaction && !batch.is_within_transaction;
-            if is_full || completes || batch.progress >= stop_at {
+            if batch.events.len() >= max || batch.progress >= stop_at {
                 break;
             }
         }
@@ -124,51 +118,31 @@ impl WatchCacheCursor {
         }
         debug_assert!(batch.progress >= self.position, "a watch never goes back");
         self.position = batch.progress;
-        if let Some(permit) = &mut permit {
-            permit.keep(bytes.copied);
-        }
         self.permit = permit;
         Ok(batch)
     }
 
-    /// Takes whole revisions from a page of stored events.
-    fn take_from_page(
-        &self,
-        page: Vec<Event>,
-        max: usize,
-        batch: &mut EventBatch,
-        bytes: &mut DiskBytes,
-    ) {
-        // The oldest revision may have no event: the first of all, or a compacted deletion.
-        if page.is_empty() && batch.progress + 1 == self.cache.snapshot().compacted().max(1) {
+    /// Takes a page of whole revisions.
+    fn take_from_page(&self, page: EventPage, batch: &mut EventBatch) {
+        if let Some(last) = page.last {
+            batch.progress = last.revision;
+            batch.is_within_transaction = !last.ends_transaction();
+        } else if batch.progress + 1 == self.cache.snapshot().compacted().max(1) {
+            // The oldest revision may have no event: the first of all, or a compacted deletion.
             batch.progress += 1;
         }
-
-        for event in page {
-            let is_full = batch.events.len() >= max && !batch.is_within_transaction;
-            if is_full && event.revision > batch.progress {
-                return;
-            }
-            batch.progress = event.revision;
-            batch.is_within_transaction = event.transaction_end() > event.revision;
-            bytes.read += event.size_bytes();
-            if event.entry.key.starts_with(&self.prefix) {
-                bytes.copied += event.size_bytes();
-                batch.events.push(event);
-            }
-        }
+        batch.events.extend(page.events);
     }
 
     /// Takes the next part of a large revision. The position moves with the last part.
     async fn take_part(&mut self, first: RevisionKey) -> Result<EventBatch, WatchError> {
-        let (mut events, rest) = self.cache.stored_events(first, self.oldest).await?;
-        if events.first().is_none_or(|event| event.revision != first.revision) {
+        let EventPage { mut events, last, rest, .. } =
+            self.cache.stored_events(first, &self.selection, usize::MAX, self.oldest).await?;
+        if last.is_none() {
             return Err(self.cache.compacted(self.position).await);
         }
 
-        events.retain(|event| {
-            event.revision == first.revision && event.entry.key.starts_with(&self.prefix)
-        });
+        events.retain(|event| event.revision == first.revision);
         self.rest = rest;
         if rest.is_none() {
             self.position = first.revision;
@@ -199,6 +173,10 @@ impl WatchCacheCursor {
 impl Cursor for WatchCacheCursor {
     fn limit_disk_reads(&mut self, limit: Arc<dyn DiskReadLimit>) {
         self.limit = Some(limit);
+    }
+
+    fn narrow(&mut self, keys: KeyRange, with_previous: bool) {
+        self.selection = Selection { keys, with_previous };
     }
 
     fn enable_progress(&mut self) {
@@ -248,7 +226,6 @@ impl Cursor for WatchCacheCursor {
                     Some(first) => self.take_part(first).await?,
                     None => self.take(max.max(1), latest).await?,
                 };
-                self.is_within_transaction = batch.is_within_transaction;
                 if !batch.events.is_empty() || batch.progress > before {
                     // The caller may take long to come back.
                     self.renew_subscription();

@@ -5,8 +5,8 @@ use std::sync::{Arc, PoisonError};
 
 use planted_bugs::planted;
 
-use super::{HISTORY_PAGE, OldestEvent, WatchCache};
-use crate::history::{ChangePage, StoredChange};
+use super::{OldestEvent, WatchCache};
+use crate::history::ChangedKey;
 use crate::store::{PastRead, PastState, ReadError, WatchError};
 use crate::{Entry, Event, KeyRange, Revision, RevisionKey, Snapshot};
 
@@ -122,16 +122,15 @@ impl WatchCache {
 
         let mut next = RevisionKey::after(revision);
         while next.revision <= unindexed {
-            let ChangePage { changes, rest } = self.history.page(next, HISTORY_PAGE).await?;
-            let Some(last) = changes.last() else { return Err(self.compacted(revision).await) };
-            next = rest.unwrap_or(RevisionKey::after(last.at.revision));
-            for StoredChange { at, record, .. } in changes {
-                let is_first =
-                    record.previous.is_some_and(|previous| previous.revision <= revision);
-                if is_first && at.revision <= unindexed && read.keys.contains(&record.key) {
-                    found.push((record.key[..].into(), at));
+            let page = self.stored_keys(next).await?;
+            for ChangedKey { at, key, previous } in page.matching(&read.keys, next) {
+                let is_first = previous.is_some_and(|previous| previous <= revision);
+                if is_first && at.revision <= unindexed {
+                    found.push((key[..].into(), *at));
                 }
             }
+            let Some(end) = page.end() else { return Err(self.compacted(revision).await) };
+            next = end;
         }
         // Pages may lack versions that were compacted while they were read.
         self.check_not_compacted(revision, OldestEvent::AboveFloor)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use raft_state::history::{ChangePage, StoredChange};
+use raft_state::history::KeyPage;
 use raft_state::{
     ClusterMetadataChange, Keyring, Lease, Outcome, Revision, RevisionKey, Scalars, State,
     StateDelta, VersionRecord,
@@ -111,20 +111,15 @@ impl StateImage {
         self.records.get(&at).cloned()
     }
 
-    /// Versions from a storage key on, for readers of old revisions.
-    pub fn page(&self, first: RevisionKey, max: usize) -> ChangePage {
-        let mut page = Vec::new();
-        let mut last = first.revision - 1;
-        for (place, record) in self.records.range(first..) {
-            // A revision is read whole.
-            if page.len() >= max && place.revision > last {
+    /// The keys of the changes from a storage key on, for readers of old revisions.
+    pub fn keys(&self, first: RevisionKey, max: usize) -> KeyPage {
+        let mut page = KeyPage::new(max, self.scalars.compacted);
+        for (at, record) in self.records.range(first..) {
+            if !page.push(*at, record) {
                 break;
             }
-            last = place.revision;
-            let previous = record.previous.and_then(|p| self.records.get(&p).cloned());
-            page.push(StoredChange { at: *place, record: record.clone(), previous });
         }
-        ChangePage { changes: page, rest: None }
+        page
     }
 }
 

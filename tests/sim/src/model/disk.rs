@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
+use raft_state::history::{History, KeyPage, StoredChange, StoredVersion, read_changes, walk_back};
 use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::BoxFuture;
 use raft_state::{Revision, RevisionKey};
@@ -47,17 +47,28 @@ impl History for StateFiles {
         })
     }
 
-    fn page(
-        &self,
-        first: RevisionKey,
-        max: usize,
-    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
+    fn keys(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, Result<KeyPage, Unreadable>> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.
             self.clock.sleep(200).await;
-            let page = self.with(|checkpoint| checkpoint.state.page(first, max.min(16)));
+            let page = self.with(|checkpoint| checkpoint.state.keys(first, max.min(16)));
             self.clock.sleep(200).await;
             Ok(page)
+        })
+    }
+
+    fn changes(
+        &self,
+        wanted: Vec<RevisionKey>,
+        with_previous: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredChange>>, Unreadable>> {
+        Box::pin(async move {
+            let changes = self.with(|checkpoint| {
+                let get = |at| Ok(checkpoint.state.version(at));
+                read_changes(&wanted, with_previous, get, get)
+            });
+            self.clock.sleep(200).await;
+            changes
         })
     }
 }

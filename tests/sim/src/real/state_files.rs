@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use planted_bugs::planted;
 use raft_log::{Error, LastApplied, OnUnreadable, VerifiedCheckpoint};
 use raft_node::environment::StateStorage;
-use raft_state::history::{ChangePage, History, StoredVersion, walk_back};
+use raft_state::history::{History, KeyPage, StoredChange, StoredVersion, read_changes, walk_back};
 use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::BoxFuture;
 use raft_state::{Keyring, Revision, RevisionKey, State, StateDelta};
@@ -228,18 +228,28 @@ impl History for StateFiles {
         })
     }
 
-    fn page(
-        &self,
-        first: RevisionKey,
-        max: usize,
-    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
+    fn keys(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, Result<KeyPage, Unreadable>> {
         Box::pin(async move {
             // Apply and compaction go on while a page is read, and while it is returned.
             self.clock.sleep(200).await;
             self.read_tables().map_err(|error| Unreadable(error.to_string()))?;
-            let page = lock(&self.written).image.page(first, max.min(16));
+            let page = lock(&self.written).image.keys(first, max.min(16));
             self.clock.sleep(200).await;
             Ok(page)
+        })
+    }
+
+    fn changes(
+        &self,
+        wanted: Vec<RevisionKey>,
+        with_previous: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredChange>>, Unreadable>> {
+        Box::pin(async move {
+            self.read_tables().map_err(|error| Unreadable(error.to_string()))?;
+            let get = |at| Ok(lock(&self.written).image.version(at));
+            let changes = read_changes(&wanted, with_previous, get, get);
+            self.clock.sleep(200).await;
+            changes
         })
     }
 }

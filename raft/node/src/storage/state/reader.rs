@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use parking_lot::RwLock;
-use raft_state::history::{ChangePage, History, StoredVersion};
+use raft_state::history::{History, KeyPage, StoredChange, StoredVersion};
 use raft_state::object_history::{HistoryTable, Rows, Unreadable};
 use raft_state::store::{BoxFuture, Cursor, PastRead, PastState, ReadError, WatchError};
 use raft_state::{Keyring, Revision, RevisionKey, Snapshot, WatchCache};
@@ -57,16 +57,25 @@ impl History for ClosableHistory {
         })
     }
 
-    fn page(
-        &self,
-        first: RevisionKey,
-        max: usize,
-    ) -> BoxFuture<'_, Result<ChangePage, Unreadable>> {
+    fn keys(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, Result<KeyPage, Unreadable>> {
         Box::pin(async move {
             let generation = self.health.readable_generation()?;
-            let Some(storage) = self.storage() else { return Ok(ChangePage::default()) };
-            let page = storage.page(first, max).await?;
+            let Some(storage) = self.storage() else { return Ok(KeyPage::default()) };
+            let page = storage.keys(first, max).await?;
             self.check_unchanged(generation).map(|()| page)
+        })
+    }
+
+    fn changes(
+        &self,
+        wanted: Vec<RevisionKey>,
+        with_previous: bool,
+    ) -> BoxFuture<'_, Result<Option<Vec<StoredChange>>, Unreadable>> {
+        Box::pin(async move {
+            let generation = self.health.readable_generation()?;
+            let Some(storage) = self.storage() else { return Ok(None) };
+            let changes = storage.changes(wanted, with_previous).await?;
+            self.check_unchanged(generation).map(|()| changes)
         })
     }
 }

@@ -1,4 +1,5 @@
-//! Unsynced watches: each reads the history by itself until it reaches the hub's position.
+//! Unsynced watches: each has a cursor of its own until it reaches the hub's position. The store's
+//! cursors share what they read from disk.
 
 use std::sync::Arc;
 
@@ -32,6 +33,7 @@ pub(super) async fn run(
 
     let mut cursor = store.watch_from(&watcher.prefix(), position + 1);
     if let Ok(cursor) = &mut cursor {
+        cursor.narrow(watcher.keys.clone(), watcher.with_previous);
         cursor.limit_disk_reads(Arc::new(watcher.room.account().clone()));
     }
     let ended = match cursor {

@@ -168,6 +168,31 @@ async fn watch_from_the_past_reports_history_then_events() {
 }
 
 #[tokio::test]
+async fn resuming_watches_read_the_history_once() {
+    const CHANGES: usize = 2000;
+    const WATCHES: usize = 20;
+    let store = Solo::new();
+    let server = TestServer::over(store.clone(), None);
+    for number in 0..CHANGES {
+        put(&server, &format!("k{}", number % (CHANGES / 2)), "v").await;
+    }
+    // The second call drops the events that the first has seen.
+    store.drop_old();
+    store.drop_old();
+
+    // Each of these keys is also a prefix of others.
+    let mut stream = open(&server).await;
+    for number in 0..WATCHES {
+        let watch = of(&format!("k{number}"), "");
+        create(&stream, pb::WatchCreateRequest { start_revision: 2, ..watch });
+    }
+    let found = events(&mut stream, 2 * WATCHES).await;
+
+    assert!(found.contains("k7=v@9") && found.contains("k7=v@1009"), "{found}");
+    assert_eq!(store.versions_read(), CHANGES + 2 * WATCHES);
+}
+
+#[tokio::test]
 async fn watch_from_the_first_revision_of_an_empty_store_waits() {
     let server = TestServer::new();
     let mut stream = open(&server).await;
