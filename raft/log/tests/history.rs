@@ -9,7 +9,7 @@ use bytes::Bytes;
 use raft_log::{LastApplied, StateStore};
 use raft_state::history::{History, KeyPage, StoredChange, StoredVersion};
 use raft_state::object_history::Unreadable;
-use raft_state::store::{BoxFuture, Cursor};
+use raft_state::store::{BoxFuture, Cursor, PastRead};
 use raft_state::txn::{Op, Put};
 use raft_state::{
     Command, CommandId, Event, KeyRange, Revision, RevisionKey, SequencedCommand, Snapshot, Txn,
@@ -71,8 +71,9 @@ impl History for CountingHistory {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
+        bytes_max: usize,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
-        self.store.versions_at(later, revision)
+        self.store.versions_at(later, revision, bytes_max)
     }
 }
 
@@ -214,4 +215,46 @@ async fn a_watch_that_is_not_polled_holds_up_no_other() {
 
     assert_eq!(member.catch_up(vec![watch()]).await[0].len(), KEYS);
     assert_eq!(call.await.unwrap().events[0].entry.key_bytes(), key(updated(0)));
+}
+
+/// The bytes that this thread has read from files.
+fn bytes_read() -> usize {
+    let counters = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+    counters.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
+}
+
+#[test]
+fn an_old_range_reads_each_block_once() {
+    // With one blocking thread, that thread's counter has all reads, and none of other tests.
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.max_blocking_threads(1).thread_keep_alive(std::time::Duration::from_secs(3600));
+    runtime.build().unwrap().block_on(async {
+        let root = tempfile::tempdir().unwrap();
+        let member = Member::new(root.path());
+        let read = PastRead::of(KeyRange::ALL, member.filled.revision());
+
+        let before = tokio::task::spawn_blocking(bytes_read).await.unwrap();
+        let past = member.cache.read_past(&read).await.unwrap();
+        let bytes = tokio::task::spawn_blocking(bytes_read).await.unwrap() - before;
+
+        assert!(past.snapshot.between(&read.keys).eq(member.filled.between(&read.keys)));
+        // Each key has two versions.
+        let stored = 2 * KEYS * VALUE_BYTES;
+        assert!((stored..stored * 3 / 2).contains(&bytes), "{bytes} bytes for {stored}");
+    });
+}
+
+#[tokio::test]
+async fn a_cut_read_has_the_first_keys() {
+    let root = tempfile::tempdir().unwrap();
+    let member = Member::new(root.path());
+    for bytes_max in [0, 100_000, 2_000_000] {
+        let read = PastRead { bytes_max, ..PastRead::of(KeyRange::ALL, member.filled.revision()) };
+        let past = member.cache.read_past(&read).await.unwrap();
+
+        let last = past.cut_after.unwrap();
+        let first = KeyRange::etcd(Bytes::new(), [&last[..], b"\0"].concat().into());
+        assert!(past.snapshot.between(&first).eq(member.filled.between(&first)));
+        assert!((bytes_max..bytes_max + 2 * VALUE_BYTES).contains(&past.loaded_bytes));
+    }
 }

@@ -22,8 +22,9 @@ use crate::version_record::{RevisionKey, VersionRecord};
 /// behind may read its own.
 const CHANGES_BYTES_MAX: usize = 1 << 20;
 
-/// Bounds the values of one [`walk_back`], which are in memory twice until they are decoded.
-const WALK_BYTES_MAX: usize = 1 << 20;
+/// What a version of a [`walk_back`] takes beside its key and value: its record, and then its
+/// entry.
+pub(crate) const WALKED_OVERHEAD_BYTES: usize = size_of::<StoredVersion>() + size_of::<Entry>();
 
 /// A past change as stored: the version that it wrote, and the one that it superseded.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +55,7 @@ pub trait History: Send + Sync + 'static {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
+        bytes_max: usize,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>>;
 }
 
@@ -103,31 +105,53 @@ fn record_bytes(record: &VersionRecord) -> usize {
 pub type StoredVersion = (RevisionKey, VersionRecord);
 
 /// Follows each of the `later` versions back to the version that its key had at `revision`. The
-/// keys must have existed then. It ends early after a megabyte of values. `None` when a version is
-/// missing, because `revision` is compacted.
-pub fn walk_back(
+/// keys must have existed then. It returns the first of them, up to the one that reaches
+/// `bytes_max`. `None` when a version is missing, because `revision` is compacted.
+///
+/// All keys take each step back together, in the order in which versions are stored. In the order
+/// of the keys, each version would cost a block of its own.
+///
+/// # Errors
+/// The first error of `get`.
+pub fn walk_back<E>(
     later: &[RevisionKey],
     revision: Revision,
-    mut get: impl FnMut(RevisionKey) -> Option<VersionRecord>,
-) -> Option<Vec<StoredVersion>> {
-    let mut walk = |mut at: RevisionKey| {
-        while at.revision > revision {
-            at = get(at)?.previous?;
-        }
-        Some((at, get(at)?))
-    };
-
-    let mut found = Vec::new();
-    let mut bytes = 0;
-    for at in later {
-        let (at, record) = walk(*at)?;
-        bytes += record_bytes(&record);
-        found.push((at, record));
-        if bytes >= WALK_BYTES_MAX {
-            break;
+    bytes_max: usize,
+    mut get: impl FnMut(RevisionKey) -> Result<Option<VersionRecord>, E>,
+) -> Result<Option<Vec<StoredVersion>>, E> {
+    let mut walks: Vec<(RevisionKey, usize)> = later.iter().copied().zip(0..).collect();
+    let mut arrived = 0;
+    while arrived < walks.len() {
+        walks[arrived..].sort_unstable();
+        arrived += walks[arrived..].partition_point(|(at, _)| at.revision <= revision);
+        for (at, _) in &mut walks[arrived..] {
+            let Some(previous) = get(*at)?.and_then(|record| record.previous) else {
+                return Ok(None);
+            };
+            *at = previous;
         }
     }
-    Some(found)
+    walks.sort_unstable();
+
+    let size = |version: &Option<StoredVersion>| {
+        version.as_ref().map_or(0, |(_, record)| WALKED_OVERHEAD_BYTES + record_bytes(record))
+    };
+    let mut found: Vec<Option<StoredVersion>> = vec![None; later.len()];
+    let mut bytes = 0;
+    for (at, position) in walks {
+        let Some(version) = found.get_mut(position) else { continue };
+        let Some(record) = get(at)? else { return Ok(None) };
+        *version = Some((at, record));
+        bytes += size(version);
+
+        // The last keys give way, until the result has only those up to the limit.
+        while found.len() > 1
+            && let Some(last) = found.pop_if(|last| bytes - size(last) >= bytes_max)
+        {
+            bytes -= size(&last);
+        }
+    }
+    Ok(found.into_iter().collect())
 }
 
 impl StoredChange {

@@ -220,16 +220,10 @@ impl Snapshot {
             return Box::new(std::iter::empty());
         }
 
-        // The resources' partitions are intervals of keys that do not overlap, so chained they are
-        // in key order.
-        let home = partition(&keys.start);
-        let first = if home.is_empty() { &keys.start[..] } else { home };
         let resource_keys = keys.clone();
         let mut resources = self
-            .partitions
-            .range::<_, [u8]>((Bound::Included(first), keys.upper()))
-            .filter(|(prefix, _)| !prefix.is_empty())
-            .flat_map(move |(_, entries)| in_range(entries, &resource_keys))
+            .resources_in(keys)
+            .flat_map(move |entries| in_range(entries, &resource_keys))
             .peekable();
 
         // The partition of all other keys is merged in.
@@ -273,12 +267,37 @@ impl Snapshot {
         )
     }
 
-    /// How many live entries start with `prefix`: O(1) for a whole resource, else O(matches).
+    /// How many live entries start with `prefix`: O(1) for a whole resource, else as
+    /// [`Snapshot::count_between`].
     pub fn count(&self, prefix: &[u8]) -> usize {
         if partition(prefix) == prefix && !prefix.is_empty() {
             return self.partitions.get(prefix).map_or(0, EntryTree::len);
         }
-        self.range(prefix, None).count()
+        self.count_between(&KeyRange::prefix(Bytes::copy_from_slice(prefix)))
+    }
+
+    /// The number of live entries in a range, without visiting them.
+    pub fn count_between(&self, keys: &KeyRange) -> usize {
+        if keys.is_empty() {
+            return 0;
+        }
+        let end = keys.exclusive_end();
+        let trees = self.resources_in(keys).chain(self.partitions.get(&b""[..]));
+        trees.map(|entries| entries.count(&keys.start, end.as_deref())).sum()
+    }
+
+    /// The resources' partitions that may have keys of a range, which is not empty. They are
+    /// intervals of keys that do not overlap, so chained they are in key order.
+    fn resources_in<'a>(
+        &'a self,
+        keys: &KeyRange,
+    ) -> impl Iterator<Item = &'a EntryTree> + use<'a> {
+        let home = partition(&keys.start);
+        let first = if home.is_empty() { &keys.start[..] } else { home };
+        self.partitions
+            .range::<_, [u8]>((Bound::Included(first), keys.upper()))
+            .filter(|(prefix, _)| !prefix.is_empty())
+            .map(|(_, entries)| entries)
     }
 
     pub(crate) fn put(&mut self, entry: Arc<Entry>) {
@@ -438,6 +457,20 @@ mod tests {
         // As if a bit of the entry had flipped since its digest was taken.
         state.put(entry("free8", "value", 1));
         assert_ne!(scrubbed(&state, 100).hash, state.expected_scrub_hash());
+    }
+
+    #[test]
+    fn a_range_is_counted_across_partitions() {
+        let keys =
+            ["/a", "/registry/g/p", "/registry/g/p/1", "/registry/g/p/2", "/registry/g/q/1", "z"];
+        let state = Snapshot::of(2, keys.map(|key| entry(key, "value", 0)));
+        let bounds = keys.into_iter().chain(["", "\0", "/registry/g/p/", "/registry/g/p0"]);
+        for start in bounds.clone() {
+            for end in bounds.clone() {
+                let range = KeyRange::etcd(start.into(), end.into());
+                assert_eq!(state.count_between(&range), state.between(&range).count(), "{range:?}");
+            }
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@
 //! its keys changes. A cursor behind the ring reads stored versions.
 
 mod cursor;
+mod past_counts;
 mod past_reads;
 mod recent_events;
 mod shared_pages;
@@ -18,6 +19,7 @@ use planted_bugs::planted;
 use tokio::sync::{Notify, watch};
 
 use self::cursor::WatchCacheCursor;
+use self::past_counts::PastCounts;
 use self::recent_events::RecentEvents;
 use self::shared_pages::SharedPages;
 use self::stored_events::{EventPage, Selection};
@@ -40,6 +42,7 @@ pub struct WatchCache {
     key_pages: SharedPages<(), KeyPage>,
     /// By what a cursor selects, and the number of events that it takes at a time.
     event_pages: SharedPages<(Selection, usize), EventPage>,
+    past_counts: PastCounts,
     keyring: Arc<dyn Keyring>,
 }
 
@@ -61,6 +64,7 @@ impl WatchCache {
             history,
             key_pages: SharedPages::default(),
             event_pages: SharedPages::default(),
+            past_counts: PastCounts::default(),
             keyring,
         })
     }
@@ -84,6 +88,7 @@ impl WatchCache {
     /// Starts over after a snapshot was installed, with an empty ring.
     pub fn reset(&self, snapshot: Snapshot) {
         self.drop_pages();
+        self.past_counts.clear();
         let mut subscriptions = self.subscriptions();
         let wakeups = subscriptions.end_all();
         if !planted!(EventsKeptAcrossSnapshot) {

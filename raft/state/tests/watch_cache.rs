@@ -3,8 +3,11 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use raft_state::store::{ReadError, ReadLevel, Store, WatchError};
-use raft_state::{Action, Command, Expect, ObjectCommand, Outcome, Payload};
+use raft_state::history::walk_back;
+use raft_state::store::{PastRead, ReadError, ReadLevel, Store, WatchError};
+use raft_state::{
+    Action, Command, Expect, KeyRange, ObjectCommand, Outcome, Payload, RevisionKey, VersionRecord,
+};
 use tests_solo::Solo;
 
 fn soon() -> Instant {
@@ -141,4 +144,74 @@ async fn a_watch_from_disk_reports_progress_and_shares_live_entries() {
         &batch.events[0].entry,
         store.snapshot().get(KEY.as_bytes()).unwrap()
     ));
+}
+
+#[tokio::test]
+async fn pages_of_an_old_range_count_the_rest_and_load_only_their_keys() {
+    const KEYS: usize = 900;
+    const PAGE: usize = 50;
+    let key = |number: usize| format!("/registry/core/pods/default/{number:04}");
+    for is_in_ring in [true, false] {
+        let store = Solo::new();
+        for number in 0..KEYS {
+            put(&store, &key(number)).await;
+        }
+        let then = store.snapshot();
+        for number in 0..KEYS {
+            // Updated, deleted, and deleted and created again, each beside a new key.
+            put(&store, &format!("{}-new", key(number))).await;
+            if number % 3 > 0 {
+                let key = key(number).into();
+                let delete =
+                    ObjectCommand { key, epoch: None, expect: Expect::Any, action: Action::Delete };
+                store.propose(vec![Command::Object(delete)], soon()).await.unwrap();
+            }
+            if number % 3 != 1 {
+                put(&store, &key(number)).await;
+            }
+        }
+        if !is_in_ring {
+            store.drop_old();
+            store.drop_old();
+        }
+
+        let mut keys = KeyRange::prefix("/registry/core/pods/".into());
+        for first in (0..KEYS).step_by(PAGE) {
+            let read = PastRead { limit: PAGE + 1, ..PastRead::of(keys.clone(), then.revision()) };
+            let past = store.read_past(read, soon()).await.unwrap();
+            let page = past.snapshot.between(&keys).take(PAGE + 1);
+            assert!(page.eq(then.between(&keys).take(PAGE + 1)), "from {first} on");
+            let count = past.count.unwrap_or_else(|| past.snapshot.count_between(&keys));
+            assert_eq!(count, KEYS - first);
+            keys.start = format!("{}\0", key(first + PAGE - 1)).into();
+        }
+        // One read takes two versions of each key.
+        let versions = store.versions_read();
+        assert!(versions <= if is_in_ring { 0 } else { 2 * KEYS * (PAGE + 1) / PAGE });
+    }
+}
+
+#[test]
+fn a_walk_returns_the_first_keys_in_any_order_of_their_versions() {
+    const KEYS: u64 = 50;
+    let at = |revision| RevisionKey { revision, sub: 0 };
+    let get = |version: RevisionKey| {
+        Ok::<_, ()>(Some(VersionRecord {
+            key: Bytes::new(),
+            payload: Some(Payload::Opaque(vec![0; 10_000].into())),
+            create_revision: 1,
+            version: 1,
+            lease: 0,
+            previous: version.revision.checked_sub(KEYS).map(at),
+        }))
+    };
+    for factor in [1, 7, KEYS - 1] {
+        let old = |number: u64| 1 + number * factor % KEYS;
+        let later: Vec<_> =
+            (0..KEYS).map(|number| at(old(number) + KEYS * (1 + number % 3))).collect();
+        for (bytes_max, count) in [(0, 1), (95_000, 10), (usize::MAX, KEYS)] {
+            let found = walk_back(&later, KEYS, bytes_max, get).unwrap().unwrap();
+            assert!(found.iter().map(|(at, _)| at.revision).eq((0..count).map(old)), "{factor}");
+        }
+    }
 }

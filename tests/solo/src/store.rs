@@ -58,10 +58,10 @@ impl History for Versions {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
+        bytes_max: usize,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
-        let versions = self.records.lock().unwrap_or_else(PoisonError::into_inner);
-        let found = walk_back(&later, revision, |at| versions.get(&at).cloned());
-        Box::pin(std::future::ready(Ok(found)))
+        let found = walk_back(&later, revision, bytes_max, |at| Ok(self.get(at)));
+        Box::pin(std::future::ready(found))
     }
 
     fn keys(&self, first: RevisionKey, max: usize) -> BoxFuture<'_, Result<KeyPage, Unreadable>> {

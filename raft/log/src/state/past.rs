@@ -10,7 +10,6 @@ use rocksdb::DB;
 use super::StateStore;
 use crate::Error;
 use crate::page_reader::{VersionLookup, read_keys, read_version};
-use crate::state_format::{VERSIONS, family, read_record, version_key};
 
 fn lost() -> Unreadable {
     Unreadable("this master has lost it to damage of its disk; another may have it".to_owned())
@@ -51,21 +50,11 @@ impl History for StateStore {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
+        bytes_max: usize,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
         Box::pin(self.read_versions(revision, move |db| {
-            let get = |at| {
-                let stored = db.get_pinned_cf(family(db, VERSIONS), version_key(at))?;
-                stored.map(|stored| read_record(at, &stored)).transpose()
-            };
-            let mut failure = None;
-            let found = walk_back(&later, revision, |at| match get(at) {
-                Ok(record) => record,
-                Err(error) => {
-                    failure = Some(error);
-                    None
-                }
-            });
-            failure.map_or(Ok(found), Err)
+            let mut lookup = VersionLookup::new(db, later.len());
+            walk_back(&later, revision, bytes_max, |at| lookup.get(at))
         }))
     }
 }
@@ -97,6 +86,7 @@ mod tests {
     use super::*;
     use crate::codec;
     use crate::state::unlogged;
+    use crate::state_format::{VERSIONS, family, version_key};
 
     #[tokio::test]
     async fn damaged_history_is_reported_and_not_skipped() {

@@ -26,7 +26,6 @@ const WIDTH_MIN: usize = 8;
 pub(crate) struct EntryTree {
     /// `None` when there is no entry.
     root: Option<Arc<Node>>,
-    len: usize,
 }
 
 /// All leaves are equally deep, and none is empty.
@@ -42,6 +41,8 @@ struct Branch {
     /// of the branch share them.
     separators: Arc<[Arc<[u8]>]>,
     children: Vec<Arc<Node>>,
+    /// The number of entries below it, so that a range is counted without visiting them.
+    len: usize,
 }
 
 /// The keys between a new entry and the next one, or the end of its leaf.
@@ -61,7 +62,14 @@ type Following<'a> = dyn FnMut(Gap<'_>) -> Option<Arc<Entry>> + 'a;
 
 impl EntryTree {
     pub(crate) fn len(&self) -> usize {
-        self.len
+        self.root.as_deref().map_or(0, Node::len)
+    }
+
+    /// The number of entries from `start` up to `end`, exclusive. It visits two paths of the tree.
+    pub(crate) fn count(&self, start: &[u8], end: Option<&[u8]>) -> usize {
+        let Some(root) = &self.root else { return 0 };
+        let below_end = end.map_or(root.len(), |end| root.count_below(end));
+        below_end.saturating_sub(root.count_below(start))
     }
 
     /// Whether both are clones without a change since, or empty.
@@ -88,16 +96,15 @@ impl EntryTree {
         following: &mut Following<'_>,
     ) -> Option<Arc<Entry>> {
         let root = self.root.get_or_insert_with(|| Arc::new(Node::Leaf(Vec::new())));
-        let replaced = Arc::make_mut(root)
-            .insert(entry, None, &mut |gap| following(gap).inspect(|_| self.len += 1));
+        let replaced = Arc::make_mut(root).insert(entry, None, following);
 
         if root.width() > WIDTH_MAX {
+            let len = root.len();
             let (separator, right) = Arc::make_mut(root).split();
             let children = vec![root.clone(), Arc::new(right)];
-            *root = Arc::new(Node::Branch(Branch { separators: [separator].into(), children }));
+            *root =
+                Arc::new(Node::Branch(Branch { separators: [separator].into(), children, len }));
         }
-
-        self.len += usize::from(replaced.is_none());
         replaced
     }
 
@@ -109,7 +116,6 @@ impl EntryTree {
             Node::Leaf(entries) if entries.is_empty() => self.root = None,
             _ => {}
         }
-        self.len -= 1;
         Some(removed)
     }
 
@@ -186,11 +192,32 @@ fn search(entries: &[Arc<Entry>], key: &[u8]) -> Result<usize, usize> {
     search_by(entries, key, |entry| &entry.key)
 }
 
+fn total_len(nodes: &[Arc<Node>]) -> usize {
+    nodes.iter().map(|node| node.len()).sum()
+}
+
 impl Node {
     fn width(&self) -> usize {
         match self {
             Self::Leaf(entries) => entries.len(),
             Self::Branch(branch) => branch.children.len(),
+        }
+    }
+
+    fn len(&self) -> usize {
+        match self {
+            Self::Leaf(entries) => entries.len(),
+            Self::Branch(branch) => branch.len,
+        }
+    }
+
+    fn count_below(&self, key: &[u8]) -> usize {
+        match self {
+            Self::Leaf(entries) => search(entries, key).unwrap_or_else(|at| at),
+            Self::Branch(branch) => {
+                let at = branch.child_for(key);
+                total_len(&branch.children[..at]) + branch.children[at].count_below(key)
+            }
         }
     }
 
@@ -225,8 +252,10 @@ impl Node {
             Self::Branch(branch) => {
                 let at = branch.child_for(&entry.key);
                 let end = branch.separators.get(at).map(|separator| &**separator).or(end);
-                let replaced =
-                    Arc::make_mut(&mut branch.children[at]).insert(entry, end, following);
+                let child = Arc::make_mut(&mut branch.children[at]);
+                let len_before = child.len();
+                let replaced = child.insert(entry, end, following);
+                branch.len += child.len() - len_before;
                 branch.split_if_wide(at);
                 replaced
             }
@@ -240,6 +269,7 @@ impl Node {
             Self::Branch(branch) => {
                 let at = branch.child_for(key);
                 let removed = Arc::make_mut(&mut branch.children[at]).remove(key);
+                branch.len -= usize::from(removed.is_some());
                 branch.merge_if_narrow(at);
                 removed
             }
@@ -255,11 +285,13 @@ impl Node {
                 entries.shrink_to_fit();
                 (upper[0].key.clone(), Self::Leaf(upper))
             }
-            Self::Branch(Branch { separators, children }) => {
+            Self::Branch(Branch { separators, children, len }) => {
                 let upper = Branch {
                     separators: separators[half..].into(),
+                    len: total_len(&children[half..]),
                     children: children.split_off(half),
                 };
+                *len -= upper.len;
                 let separator = separators[half - 1].clone();
                 *separators = separators[..half - 1].into();
                 (separator, Self::Branch(upper))
@@ -275,6 +307,7 @@ impl Node {
                 branch.separators =
                     [&branch.separators[..], &[separator], &upper.separators].concat().into();
                 branch.children.extend_from_slice(&upper.children);
+                branch.len += upper.len;
             }
             _ => unreachable!("all leaves are equally deep"),
         }

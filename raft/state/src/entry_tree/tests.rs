@@ -27,6 +27,7 @@ fn check_shape(node: &Node, width_min: usize) -> usize {
     assert!((width_min..=WIDTH_MAX).contains(&node.width()), "a node of {}", node.width());
     let Node::Branch(branch) = node else { return 0 };
     assert_eq!(branch.separators.len() + 1, branch.children.len());
+    assert_eq!(branch.len, total_len(&branch.children));
     let heights: BTreeSet<_> =
         branch.children.iter().map(|child| check_shape(child, WIDTH_MIN)).collect();
     assert_eq!(heights.len(), 1);
@@ -78,7 +79,12 @@ proptest! {
             for bounds in near.chain(bounds.clone()) {
                 let range = old.range(bounds.0.as_ref().map(Vec::as_slice), bounds.1.as_ref().map(Vec::as_slice));
                 let expected = old_model.iter().filter(|(key, _)| bounds.contains(*key)).map(|(_, entry)| entry);
-                prop_assert!(range.eq(expected), "{bounds:?}");
+                prop_assert!(range.eq(expected.clone()), "{bounds:?}");
+                match &bounds {
+                    (Bound::Included(start), Bound::Excluded(end)) => prop_assert_eq!(old.count(start, Some(end)), expected.count()),
+                    (Bound::Included(start), Bound::Unbounded) => prop_assert_eq!(old.count(start, None), expected.count()),
+                    _ => {}
+                }
             }
             let pairs = (0..KEYS).map(key).map(|key| (old_model.get(&key), model.get(&key)));
             let changes: Vec<_> = pairs.filter(|(before, after)| before != after).collect();

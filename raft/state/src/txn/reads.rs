@@ -67,16 +67,16 @@ impl RangeRead {
         } else {
             usize::try_from(self.limit).unwrap_or(usize::MAX)
         };
-        for entry in state.between(&self.keys) {
-            found.count += 1;
-            if self.count_only || !self.bounds.admits(entry) {
-                continue;
-            }
-            if sorted || found.entries.len() < limit {
-                found.entries.push(entry.clone());
-            } else {
+        found.count = state.count_between(&self.keys) as u64;
+        if self.count_only {
+            return found;
+        }
+        for entry in state.between(&self.keys).filter(|entry| self.bounds.admits(entry)) {
+            if !sorted && found.entries.len() == limit {
                 found.more = true;
+                break;
             }
+            found.entries.push(entry.clone());
         }
 
         if sorted {

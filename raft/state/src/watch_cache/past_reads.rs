@@ -3,15 +3,20 @@
 
 use std::sync::{Arc, PoisonError};
 
+use bytes::Bytes;
 use planted_bugs::planted;
 
 use super::{OldestEvent, WatchCache};
-use crate::history::ChangedKey;
+use crate::history::{ChangedKey, WALKED_OVERHEAD_BYTES};
 use crate::store::{PastRead, PastState, ReadError, WatchError};
-use crate::{Entry, Event, KeyRange, Revision, RevisionKey, Snapshot};
+use crate::{Entry, Event, KeyRange, RangeEnd, Revision, RevisionKey, Snapshot};
 
-/// The number of old values that a read loads at a time.
-const VERSIONS_PAGE: usize = 32;
+/// A read loads at most this many old versions at a time, and this many bytes: some tens of
+/// milliseconds on a thread that nothing interrupts. Each time, it may pass over all blocks.
+const WALK_VERSIONS_MAX: usize = 32 << 10;
+const WALK_BYTES_MAX: usize = 32 << 20;
+/// Near its limit, a read still loads up to this much at a time.
+const WALK_BYTES_MIN: usize = 1 << 20;
 
 impl WatchCache {
     /// The whole state at exactly this revision.
@@ -37,7 +42,13 @@ impl WatchCache {
         }
 
         let mut state = PastState::whole(snapshot);
-        if let Some(events) = self.events_to_undo(read, state.snapshot.revision()) {
+        if let Some(mut events) = self.events_to_undo(read, state.snapshot.revision()) {
+            if let Some(end) = end_of_wanted(read, &state.snapshot) {
+                let deleted = events.iter().filter(|event| event.deleted).count();
+                let created = events.iter().filter(|event| event.previous.is_none()).count();
+                state.count = Some(state.snapshot.count_between(&read.keys) + deleted - created);
+                events.retain(|event| *event.entry.key < *end);
+            }
             let kept = usize::from(planted!(ExactReadOffByOne));
             events.iter().skip(kept).rev().for_each(|event| state.snapshot.undo(event));
         } else {
@@ -65,17 +76,24 @@ impl WatchCache {
         state: &mut PastState,
     ) -> Result<(), WatchError> {
         let revision = read.revision;
-        let later_versions = self.later_versions(read, &state.snapshot).await?;
-        let changed = ChangedKeys::find(read, &state.snapshot, later_versions);
+        let changed = self.changed_keys(read, &state.snapshot).await?;
         state.count = Some(changed.count);
         changed.created.into_iter().for_each(|key| state.snapshot.remove(&key));
 
         let mut rest = &changed.later_versions[..];
+        let mut versions_max = WALK_VERSIONS_MAX;
         while !rest.is_empty() {
-            let page = rest[..rest.len().min(VERSIONS_PAGE)].to_vec();
-            let Some(versions) = self.history.versions_at(page, revision).await? else {
+            let room = read.bytes_max.saturating_sub(state.loaded_bytes);
+            let bytes_max = room.clamp(WALK_BYTES_MIN, WALK_BYTES_MAX);
+            let page = first_versions(&rest[..rest.len().min(versions_max)], bytes_max);
+            let asked = page.len();
+            let Some(versions) = self.history.versions_at(page, revision, bytes_max).await? else {
                 return Err(self.compacted(revision).await);
             };
+
+            // If the old versions are larger than expected, the walks of the others were in vain.
+            let fitting = if versions.len() < asked { versions.len() } else { versions_max };
+            versions_max = (2 * fitting).min(WALK_VERSIONS_MAX);
             for (at, record) in versions {
                 let failed = || {
                     WatchError::Stopping(format!(
@@ -95,6 +113,35 @@ impl WatchCache {
             }
         }
         Ok(())
+    }
+
+    /// Finds the changed keys of a read. If the previous page has counted the keys after its limit,
+    /// this one does not visit them.
+    async fn changed_keys(
+        &self,
+        read: &PastRead,
+        latest: &Snapshot,
+    ) -> Result<ChangedKeys, WatchError> {
+        let Some(end) = end_of_wanted(read, latest) else {
+            return Ok(ChangedKeys::find(read, latest, &self.later_versions(read, latest).await?));
+        };
+        let before = |end: &Bytes| {
+            let end = RangeEnd::Before(end.clone());
+            PastRead { keys: KeyRange { start: read.keys.start.clone(), end }, ..*read }
+        };
+        let wanted = before(&end);
+
+        let known = self.past_counts.find(read.revision, &read.keys, &end);
+        let visited = if known.is_some() { &wanted } else { read };
+        let later = self.later_versions(visited, latest).await?;
+        let count = match known {
+            Some((start, rest)) => ChangedKeys::find(&before(&start), latest, &later).count + rest,
+            None => ChangedKeys::find(read, latest, &later).count,
+        };
+
+        let changed = ChangedKeys::find(&wanted, latest, &later);
+        self.past_counts.insert(read.revision, end, &read.keys.end, count - changed.count);
+        Ok(ChangedKeys { count, ..changed })
     }
 
     /// A later version of each key of a read that has been deleted since, and of some that were
@@ -141,33 +188,66 @@ impl WatchCache {
     }
 }
 
+/// A key of a read's range that is beyond its limit; `None` when the live keys show none.
+fn end_of_wanted(read: &PastRead, latest: &Snapshot) -> Option<Bytes> {
+    if read.limit == usize::MAX {
+        return None;
+    }
+    let live = latest.between(&read.keys);
+    let mut old = live.filter(|entry| entry.create_revision <= read.revision);
+    old.nth(read.limit).map(|entry| entry.key_bytes())
+}
+
+/// The first of these versions, up to the one that is expected to reach `bytes_max`.
+fn first_versions(later: &[ExpectedVersion], bytes_max: usize) -> Vec<RevisionKey> {
+    let mut first = Vec::new();
+    let mut bytes = 0;
+    for version in later {
+        first.push(version.later);
+        bytes += WALKED_OVERHEAD_BYTES + version.bytes;
+        if bytes >= bytes_max {
+            break;
+        }
+    }
+    first
+}
+
 /// Keys, each with a version after the revision of a read.
 type LaterVersions = Vec<(Arc<[u8]>, RevisionKey)>;
+
+/// An old version that a read must load.
+struct ExpectedVersion {
+    /// A later version of its key.
+    later: RevisionKey,
+    /// The size of its key and value, if that is like the live one. A deleted key counts without a value.
+    bytes: usize,
+}
 
 /// The keys of a read that have changed since its revision, up to its limit.
 #[derive(Default)]
 struct ChangedKeys {
     /// Live keys that did not exist then.
     created: Vec<Arc<[u8]>>,
-    /// A later version of each key that was updated or deleted.
-    later_versions: Vec<RevisionKey>,
+    /// The keys that were updated or deleted.
+    later_versions: Vec<ExpectedVersion>,
     /// The number of keys that the range had, changed or not, and regardless of the limit.
     count: usize,
 }
 
 impl ChangedKeys {
     /// Merges the live keys with the later versions, without reading the disk.
-    fn find(read: &PastRead, latest: &Snapshot, indexed: LaterVersions) -> Self {
-        let mut indexed = indexed.into_iter().peekable();
+    fn find(read: &PastRead, latest: &Snapshot, indexed: &[(Arc<[u8]>, RevisionKey)]) -> Self {
+        let mut indexed = indexed.iter().take_while(|(key, _)| read.keys.contains(key)).peekable();
         let mut live = latest.between(&read.keys).peekable();
         let mut changed = Self::default();
         loop {
             let is_wanted = changed.count < read.limit;
             let next_indexed =
                 indexed.next_if(|(key, _)| live.peek().is_none_or(|entry| *key <= entry.key));
-            let at = if let Some((key, at)) = next_indexed {
-                live.next_if(|entry| entry.key == key);
-                at
+            let version = if let Some((key, at)) = next_indexed {
+                let entry = live.next_if(|entry| entry.key == *key);
+                let bytes = key.len() + entry.map_or(0, |entry| entry.value_len());
+                ExpectedVersion { later: *at, bytes }
             } else {
                 let Some(entry) = live.next() else { return changed };
                 if entry.create_revision > read.revision {
@@ -176,11 +256,12 @@ impl ChangedKeys {
                     }
                     continue;
                 }
-                entry.revision_key()
+                let bytes = entry.key.len() + entry.value_len();
+                ExpectedVersion { later: entry.revision_key(), bytes }
             };
             changed.count += 1;
-            if is_wanted && at.revision > read.revision {
-                changed.later_versions.push(at);
+            if is_wanted && version.later.revision > read.revision {
+                changed.later_versions.push(version);
             }
         }
     }

@@ -39,11 +39,13 @@ impl History for StateFiles {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
+        bytes_max: usize,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
         Box::pin(async move {
             self.clock.sleep(200).await;
-            Ok(self
-                .with(|checkpoint| walk_back(&later, revision, |at| checkpoint.state.version(at))))
+            self.with(|checkpoint| {
+                walk_back(&later, revision, bytes_max, |at| Ok(checkpoint.state.version(at)))
+            })
         })
     }
 

@@ -220,11 +220,12 @@ impl History for StateFiles {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
+        bytes_max: usize,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
         Box::pin(async move {
             self.clock.sleep(200).await;
             self.read_tables().map_err(|error| Unreadable(error.to_string()))?;
-            Ok(walk_back(&later, revision, |at| lock(&self.written).image.version(at)))
+            walk_back(&later, revision, bytes_max, |at| Ok(lock(&self.written).image.version(at)))
         })
     }
 

@@ -48,11 +48,12 @@ impl History for ClosableHistory {
         &self,
         later: Vec<RevisionKey>,
         revision: Revision,
+        bytes_max: usize,
     ) -> BoxFuture<'_, Result<Option<Vec<StoredVersion>>, Unreadable>> {
         Box::pin(async move {
             let generation = self.health.readable_generation()?;
             let Some(storage) = self.storage() else { return Ok(None) };
-            let versions = storage.versions_at(later, revision).await?;
+            let versions = storage.versions_at(later, revision, bytes_max).await?;
             self.check_unchanged(generation).map(|()| versions)
         })
     }
