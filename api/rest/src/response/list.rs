@@ -13,13 +13,12 @@ use bytes::Bytes;
 use futures::stream;
 use http::StatusCode;
 use raft_state::Entry;
-use serde::Deserialize;
 
 use super::compression::LongBody;
 use super::items::Items;
 use super::negotiation::{Encoding, ResponseFormat};
 use super::stall::EndsWhenUnread;
-use super::table::{ResponseForm, TablePrinter, partial};
+use super::table::{METADATA_VERSION, ResponseForm, TablePrinter, partial, write_partial};
 use super::writer::typed;
 use super::yaml;
 use crate::Status;
@@ -124,7 +123,7 @@ fn empty_list(context: &Context, form: ResponseForm, metadata: Value) -> Value {
         }
         ResponseForm::Plain => (context.kind.list_kind(), context.kind.api_version()),
         ResponseForm::Metadata | ResponseForm::MetadataList => {
-            ("PartialObjectMetadataList".to_owned(), "meta.k8s.io/v1".to_owned())
+            ("PartialObjectMetadataList".to_owned(), METADATA_VERSION.to_owned())
         }
     };
     json!({"kind": kind, "apiVersion": api_version, "metadata": metadata, "items": []})
@@ -156,22 +155,20 @@ fn item_encoder(
             serialize(item(kind, codec::decode(kind, entry).unwrap_or_default()))
         }
         (ResponseForm::Plain, _) => cached_forms::json(kind, entry),
+        (ResponseForm::Table(options), Encoding::Json) => {
+            printer.row_json(options, entry, now_us).into()
+        }
         (ResponseForm::Table(options), _) => {
             serialize(printer.row(options, codec::decode(kind, entry).unwrap_or_default(), now_us))
         }
-        (_, Encoding::Protobuf) => {
-            protobuf::partial_message(&metadata_only(&cached_forms::json(kind, entry))).into()
+        (_, Encoding::Protobuf) => cached_forms::metadata_message(kind, entry),
+        (_, Encoding::Json) => {
+            let mut out = Vec::new();
+            write_partial(kind, entry, METADATA_VERSION, &mut out);
+            out.into()
         }
-        _ => serialize(partial(metadata_only(&cached_forms::json(kind, entry)))),
+        _ => serialize(partial(codec::decode(kind, entry).unwrap_or_default())),
     })
-}
-
-fn metadata_only(json: &[u8]) -> Value {
-    #[derive(Default, Deserialize)]
-    struct Head {
-        metadata: Value,
-    }
-    json!({"metadata": api_json::from_slice::<Head>(json).unwrap_or_default().metadata})
 }
 
 /// The envelope, which says the length of all that follows, and the metadata.

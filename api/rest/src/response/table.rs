@@ -1,5 +1,7 @@
 //! Forms of a response: objects, their metadata alone, or a Table.
 
+use std::sync::Arc;
+
 use api_crd::CustomVersion;
 use api_json::{Map, Value, json};
 use api_kinds::storage::storage_class::{STORAGE_CLASS, effective_default};
@@ -7,9 +9,14 @@ use api_kinds::{Column, Kind};
 use api_types::View;
 use api_types::storage::StorageClass;
 use bytes::Bytes;
+use raft_state::Entry;
 
 use crate::Status;
 use crate::request::{Context, Query};
+use crate::storage::{cached_forms, codec};
+
+/// The `apiVersion` of PartialObjectMetadata outside of a Table.
+pub(super) const METADATA_VERSION: &str = "meta.k8s.io/v1";
 
 /// The form of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,18 +145,54 @@ impl TablePrinter {
         }
     }
 
-    pub(crate) fn row(&self, options: TableOptions, object: Value, now_us: i64) -> Value {
+    fn cells(&self, object: &Value, now_us: i64) -> Vec<Value> {
         let mut cells = match &self.custom {
-            Some(version) => version.printer().cells(&object, now_us),
-            None => self.kind.table_cells(&object, now_us),
+            Some(version) => version.printer().cells(object, now_us),
+            None => self.kind.table_cells(object, now_us),
         };
         if let Some(default) = &self.default_class {
-            let name = StorageClass::of(&object).metadata().name();
+            let name = StorageClass::of(object).metadata().name();
             if name != default {
                 cells[0] = name.into();
             }
         }
+        cells
+    }
 
+    /// The JSON of [`TablePrinter::row`] for a stored object. The part that the row carries is
+    /// copied as text.
+    pub(super) fn row_json(
+        &self,
+        options: TableOptions,
+        entry: &Arc<Entry>,
+        now_us: i64,
+    ) -> Vec<u8> {
+        // Only a custom column can show managedFields.
+        let object = if self.custom.is_none() && self.kind.stored_as.is_none() {
+            api_json::from_slice(&entry.value_without_managed_fields()).ok()
+        } else {
+            codec::decode(self.kind, entry).ok()
+        };
+        let object = object.unwrap_or_default();
+
+        let mut out = br#"{"cells":"#.to_vec();
+        Value::from(self.cells(&object, now_us)).write_to(&mut out);
+        out.extend_from_slice(br#","object":"#);
+        match options.include {
+            IncludeObject::Metadata => {
+                write_partial(self.kind, entry, options.api_version, &mut out)
+            }
+            IncludeObject::Object if !object.is_null() => {
+                out.extend_from_slice(&cached_forms::json(self.kind, entry));
+            }
+            IncludeObject::Object | IncludeObject::None => out.extend_from_slice(b"null"),
+        }
+        out.push(b'}');
+        out
+    }
+
+    pub(crate) fn row(&self, options: TableOptions, object: Value, now_us: i64) -> Value {
+        let cells = self.cells(&object, now_us);
         let carried = match options.include {
             IncludeObject::None => Value::Null,
             IncludeObject::Metadata => json!({
@@ -167,7 +210,18 @@ impl TablePrinter {
 pub(crate) fn partial(mut object: Value) -> Value {
     let mut map = Map::new();
     map.insert("kind".to_owned(), "PartialObjectMetadata".into());
-    map.insert("apiVersion".to_owned(), "meta.k8s.io/v1".into());
+    map.insert("apiVersion".to_owned(), METADATA_VERSION.into());
     map.insert("metadata".to_owned(), object["metadata"].take());
     Value::Object(map)
+}
+
+/// Appends the JSON of [`partial`] for a stored object, whose metadata is copied as text.
+pub(super) fn write_partial(kind: &Kind, entry: &Arc<Entry>, api_version: &str, out: &mut Vec<u8>) {
+    for part in
+        [r#"{"kind":"PartialObjectMetadata","apiVersion":""#, api_version, r#"","metadata":"#]
+    {
+        out.extend_from_slice(part.as_bytes());
+    }
+    cached_forms::write_metadata(kind, entry, out);
+    out.push(b'}');
 }

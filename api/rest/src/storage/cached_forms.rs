@@ -10,13 +10,14 @@ use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
 
 use api_cache::{Slot, StringList, decoded_bytes};
-use api_json::{Map, Value};
+use api_json::{Map, RawJson, Value};
 use api_kinds::Kind;
 use api_schema::{Schema, protobuf};
 use bytes::Bytes;
 use once_cell::race::OnceBox;
 use panic_boundary::{Part, contain};
 use parking_lot::Mutex;
+use raft_state::entry::Spliced;
 use raft_state::{Entry, Revision};
 use serde::Deserialize;
 
@@ -51,10 +52,11 @@ pub(crate) enum FormKey {
     Decoded,
     Quota,
     Labels,
-    /// These three are for a version of a built-in kind, by the name of its schema.
+    /// These four are for a version of a built-in kind, by the name of its schema.
     Fields(&'static str),
     Json(&'static str),
     Message(&'static str),
+    MetadataMessage(&'static str),
     /// A custom object in a version, under one revision of its definition.
     Converted(&'static str, Revision),
 }
@@ -149,32 +151,49 @@ fn selectable<'e>(
     Selectable::Resident(home.get_or_init(|| Box::new(list)))
 }
 
-/// An object of which the labels alone are decoded.
-#[derive(Deserialize)]
-struct LabelsOnly {
-    #[serde(default)]
-    metadata: Metadata,
-}
-
 #[derive(Default, Deserialize)]
 struct Metadata {
     #[serde(default)]
     labels: Map,
 }
 
-/// The labels of an object. If the store knows where its metadata begins, only the metadata is
+/// Decodes the metadata of an object's JSON. If the store knows where it begins, nothing else is
 /// parsed.
+fn read_metadata<'a, T: Deserialize<'a>>(json: &'a [u8], spliced: Option<Spliced>) -> Option<T> {
+    #[derive(Deserialize)]
+    struct Head<T> {
+        metadata: T,
+    }
+
+    // The revision is spliced in right after the opening brace of the metadata.
+    match spliced.and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..)) {
+        Some(from) => T::deserialize(&mut api_json::Deserializer::from_slice(from)).ok(),
+        None => api_json::from_slice(json).ok().map(|head: Head<T>| head.metadata),
+    }
+}
+
+/// Appends the text of an object's metadata, which is `null` if it cannot be read.
+pub(crate) fn write_metadata(kind: &Kind, entry: &Arc<Entry>, out: &mut Vec<u8>) {
+    let json = json(kind, entry);
+    let spliced = if kind.stored_as.is_none() { entry.spliced() } else { None };
+    out.extend_from_slice(read_metadata(&json, spliced).map_or("null", RawJson::get).as_bytes());
+}
+
+/// The message of an object's `PartialObjectMetadata` in protobuf.
+pub(crate) fn metadata_message(kind: &Kind, entry: &Arc<Entry>) -> Bytes {
+    shared_bytes(cached(entry, FormKey::MetadataMessage(kind.schema), || {
+        let mut object = br#"{"metadata":"#.to_vec();
+        write_metadata(kind, entry, &mut object);
+        object.push(b'}');
+        with_size(protobuf::partial_message(&api_json::from_slice(&object).unwrap_or_default()))
+    }))
+}
+
+/// The labels of an object.
 pub(super) fn labels_of(entry: &Entry) -> Selectable<'_> {
     selectable(entry, &forms(entry).labels, FormKey::Labels, || {
         let json = entry.value_without_managed_fields();
-        // The revision is spliced in right after the opening brace of the metadata.
-        let from_metadata =
-            entry.spliced().and_then(|spliced| json.get(spliced.range().start.checked_sub(1)?..));
-        let metadata = match from_metadata {
-            Some(from) => Metadata::deserialize(&mut api_json::Deserializer::from_slice(from)),
-            None => api_json::from_slice(&json).map(|head: LabelsOnly| head.metadata),
-        };
-        let labels = metadata.unwrap_or_default().labels;
+        let labels = read_metadata::<Metadata>(&json, entry.spliced()).unwrap_or_default().labels;
         let pairs =
             labels.iter().map(|(key, value)| (key.as_str(), value.as_str().unwrap_or_default()));
         StringList::of_pairs(pairs.collect())

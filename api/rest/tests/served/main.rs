@@ -13,6 +13,7 @@ mod history;
 mod kinds;
 mod lagging;
 mod limits;
+mod list_forms;
 mod migrations;
 mod protobuf;
 mod reads;
