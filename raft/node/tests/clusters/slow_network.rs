@@ -33,6 +33,33 @@ async fn a_leader_stays_and_reads_succeed_on_a_slow_network() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rounds_of_reads_overlap_on_a_long_link() {
+    const READS: u32 = 100;
+    let cluster = Cluster::start_delayed(3, DELAY).await;
+    for id in [cluster.leader().await, cluster.follower().await] {
+        let node = cluster.node(id);
+        let begun = Instant::now();
+        loop {
+            let rounds_before_us = node.metrics().read_index_us.sum();
+            let started = Instant::now();
+            let read = async |number: u32| {
+                // The reads arrive in a steady stream.
+                tokio::time::sleep(DELAY / 4 * number).await;
+                node.read(ReadLevel::Linearizable, Instant::now() + TIMEOUT).await.unwrap();
+            };
+            futures::future::join_all((0..READS).map(read)).await;
+
+            // Rounds that follow each other cannot take longer than all reads together.
+            let rounds_us = node.metrics().read_index_us.sum() - rounds_before_us;
+            if Duration::from_micros(rounds_us) > 2 * started.elapsed() {
+                break;
+            }
+            assert!(begun.elapsed() < TIMEOUT, "member {id} has one round in flight");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn distant_members_with_slow_disks_replace_their_leader() {
     let mut cluster = Cluster::start_delayed(3, Duration::from_millis(150)).await;
     // The first leader has not measured the distance yet, and may be replaced.

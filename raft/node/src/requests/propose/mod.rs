@@ -32,7 +32,7 @@ mod lineage;
 pub(crate) mod manager_window;
 pub(crate) mod pacing;
 pub(crate) mod router;
-mod window;
+pub(crate) mod window;
 
 /// Makes the router of this member's proposals, and the queue for new ones. `batch` takes those
 /// that are proposed while it leads.

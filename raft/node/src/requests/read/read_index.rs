@@ -25,6 +25,7 @@ use crate::peer::request_stream::RequestStream;
 use crate::raft::Raft;
 use crate::raft::types::{NodeId, StoredMembership, Vote, is_quorum};
 use crate::requests::burst::{self, BurstSender};
+use crate::requests::propose::window::LONG_ROUND_TRIP;
 use crate::requests::read::pair::{VoteCache, VoteState};
 
 /// How long until a failed confirmation is tried again, unless the leader changes first.
@@ -32,6 +33,13 @@ const RETRY_AFTER: Duration = Duration::from_millis(10);
 
 /// How long the leader waits for its partner, before it asks all followers too.
 const PARTNER_WAIT: Duration = Duration::from_millis(10);
+
+/// On a long link, this many rounds begin in a round trip. A read then waits for an eighth of one
+/// on average, before its own round.
+const ROUNDS_PER_ROUND_TRIP: u32 = 4;
+
+/// Among five voters, a follower's round takes two round trips.
+const ROUNDS_MAX: usize = 2 * ROUNDS_PER_ROUND_TRIP as usize;
 
 /// A read that waits for its index.
 pub(crate) struct PendingRead {
@@ -79,10 +87,10 @@ impl ReadIndexQueue {
     }
 }
 
-/// Confirms read indexes, one round after the other. Reads that arrive during a round share the
-/// next one.
+/// Confirms read indexes in rounds. Reads that arrive during a round share the next one, which
+/// begins when that round has ended, or on a long link a moment after it began.
 ///
-/// They must not join the running round: the leader takes its index, a write commits and is
+/// They must not join a running round: the leader takes its index, a write commits and is
 /// acknowledged, its client begins a read, and the round ends with the index from before the write.
 pub(crate) struct ReadIndexConfirmer {
     pub(crate) gate: Arc<Gate>,
@@ -93,7 +101,22 @@ pub(crate) struct ReadIndexConfirmer {
     pub(crate) metrics: Arc<Metrics>,
 }
 
-/// Requests to the leader, or as the leader to followers.
+/// A round that has ended, with its reads.
+struct EndedRound {
+    requests: PeerRequests,
+    reads: Vec<PendingRead>,
+    started: Instant,
+    result: RoundResult,
+}
+
+enum RoundResult {
+    Confirmed(u64),
+    Failed,
+    RaftStopped,
+}
+
+/// Requests to the leader, or as the leader to followers. Each round in flight has its own, because
+/// a peer answers the requests of a stream one after the other.
 #[derive(Default)]
 struct PeerRequests {
     streams: BTreeMap<NodeId, PeerStream>,
@@ -147,43 +170,67 @@ impl PeerStream {
 
 impl ReadIndexConfirmer {
     /// Runs until all queues are dropped, or Raft stops.
-    pub(crate) async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
+    pub(crate) async fn run(self, mut queue: mpsc::UnboundedReceiver<Vec<PendingRead>>) {
         let mut reads: Vec<PendingRead> = Vec::new();
-        let mut requests = PeerRequests::default();
+        let mut idle: Vec<PeerRequests> = Vec::new();
+        let mut rounds = FuturesUnordered::new();
+        let mut last_started = Instant::now();
         loop {
-            if reads.is_empty() {
-                let Some(burst) = queue.recv().await else { return };
-                reads.extend(burst);
-            }
+            let may_begin = self.room_for_round(rounds.len(), last_started);
+            let has_reads = async {
+                may_begin.await;
+                if reads.is_empty() {
+                    reads.extend(queue.recv().await?);
+                }
+                Some(())
+            };
+            let ended: Option<EndedRound> = tokio::select! {
+                biased;
+                Some(ended) = rounds.next() => Some(ended),
+                has_reads = has_reads => if has_reads.is_some() { None } else { return },
+            };
             reads.extend(iter::from_fn(|| queue.try_recv().ok()).flatten());
-            reads.retain(|read| !read.index.is_closed());
 
-            let view = self.leader.borrow_and_update().clone();
+            if let Some(mut ended) = ended {
+                match ended.result {
+                    RoundResult::Confirmed(index) => {
+                        if planted!(StaleReadIndex) {
+                            ended.reads.append(&mut reads);
+                        }
+                        self.answer(&mut ended.reads, index, ended.started);
+                    }
+                    RoundResult::Failed => reads.append(&mut ended.reads),
+                    RoundResult::RaftStopped => return,
+                }
+                idle.push(ended.requests);
+                continue;
+            }
+
+            let mut leader = self.leader.clone();
+            let view = leader.borrow_and_update().clone();
+            reads.retain(|read| !read.index.is_closed());
             if view.leader != Some(self.id()) {
                 reads.retain(|read| read.source == Source::AnyLeader);
             }
-            if reads.is_empty() {
-                continue;
-            }
-
-            let started = Instant::now();
-            if let Some(index) = self.round(&mut requests, &view).await {
-                if planted!(StaleReadIndex) {
-                    reads.extend(iter::from_fn(|| queue.try_recv().ok()).flatten());
-                }
-                self.answer(&mut reads, index, started);
-                continue;
-            }
-
-            requests.streams.clear();
-            // A follower that has asked this leader asks again by itself, perhaps another one.
-            reads.retain(|read| read.source == Source::AnyLeader);
-            let change = tokio::time::timeout(RETRY_AFTER, self.leader.changed()).await;
-            let has_raft_stopped = matches!(change, Ok(Err(_)));
-            if has_raft_stopped {
-                return;
+            if !reads.is_empty() {
+                last_started = Instant::now();
+                let requests = idle.pop().unwrap_or_default();
+                rounds.push(self.round(requests, std::mem::take(&mut reads), leader, view));
             }
         }
+    }
+
+    /// Waits until another round may begin beside those in flight. On a short link none may, so
+    /// that reads gather.
+    async fn room_for_round(&self, in_flight: usize, last_started: Instant) {
+        if in_flight == 0 {
+            return;
+        }
+        let round_trip = self.peers.timeouts.round_trip();
+        if round_trip < LONG_ROUND_TRIP || in_flight >= ROUNDS_MAX {
+            return std::future::pending().await;
+        }
+        tokio::time::sleep_until(last_started + round_trip / ROUNDS_PER_ROUND_TRIP).await;
     }
 
     fn id(&self) -> NodeId {
@@ -199,16 +246,36 @@ impl ReadIndexConfirmer {
         }
     }
 
-    /// One attempt to confirm an index. It ends early when the leader changes. An index that the
-    /// old leader has confirmed by then is still valid.
-    async fn round(&self, requests: &mut PeerRequests, view: &LeaderView) -> Option<u64> {
-        let mut leader = self.leader.clone();
-        let confirmation = self.confirm(requests, view);
-        tokio::select! {
+    /// One attempt to confirm an index for reads that have begun before it. It ends early when the
+    /// leader changes from `view`. An index that the old leader has confirmed by then is still
+    /// valid.
+    async fn round(
+        &self,
+        mut requests: PeerRequests,
+        mut reads: Vec<PendingRead>,
+        mut leader: watch::Receiver<LeaderView>,
+        view: LeaderView,
+    ) -> EndedRound {
+        let started = Instant::now();
+        let mut same_leader = leader.clone();
+        let confirmation = self.confirm(&mut requests, &view);
+        let confirmed = tokio::select! {
             biased;
-            confirmed = tokio::time::timeout(CALL_TIMEOUT, confirmation) => confirmed.ok()?,
-            _ = leader.changed() => None,
+            confirmed = tokio::time::timeout(CALL_TIMEOUT, confirmation) => confirmed.ok().flatten(),
+            _ = same_leader.changed() => None,
+        };
+        if let Some(index) = confirmed {
+            return EndedRound { requests, reads, started, result: RoundResult::Confirmed(index) };
         }
+
+        requests.streams.clear();
+        // A follower that has asked this leader asks again by itself, perhaps another one.
+        reads.retain(|read| read.source == Source::AnyLeader);
+        let result = match tokio::time::timeout(RETRY_AFTER, leader.changed()).await {
+            Ok(Err(_)) => RoundResult::RaftStopped,
+            Ok(Ok(())) | Err(_) => RoundResult::Failed,
+        };
+        EndedRound { requests, reads, started, result }
     }
 
     async fn confirm(&self, requests: &mut PeerRequests, view: &LeaderView) -> Option<u64> {
