@@ -6,7 +6,8 @@ use bytes::Bytes;
 use raft_state::history::walk_back;
 use raft_state::store::{PastRead, ReadError, ReadLevel, Store, WatchError};
 use raft_state::{
-    Action, Command, Expect, KeyRange, ObjectCommand, Outcome, Payload, RevisionKey, VersionRecord,
+    Action, Command, Expect, KeyRange, ObjectCommand, Outcome, Payload, RevisionKey, Transaction,
+    VersionRecord,
 };
 use tests_solo::Solo;
 
@@ -213,5 +214,42 @@ fn a_walk_returns_the_first_keys_in_any_order_of_their_versions() {
             let found = walk_back(&later, KEYS, bytes_max, get).unwrap().unwrap();
             assert!(found.iter().map(|(at, _)| at.revision).eq((0..count).map(old)), "{factor}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_page_from_disk_ends_with_a_transaction_unless_that_is_large() {
+    const TRANSACTIONS: u64 = 400;
+    const OBJECTS: u64 = 7;
+    for (value_bytes, transactions, is_split) in [(10, TRANSACTIONS, false), (400_000, 2, true)] {
+        let store = Solo::new();
+        let json = format!(r#"{{"metadata":{{"name":"{}"}}}}"#, "a".repeat(value_bytes));
+        let object = |number: u64| ObjectCommand {
+            key: format!("/registry/core/pods/{}/{number}", number % 2).into(),
+            epoch: None,
+            expect: Expect::Any,
+            action: Action::Put(Payload::Object { json: json.clone().into(), splice_at: 13 }),
+        };
+        for _ in 0..transactions {
+            let objects = (0..OBJECTS).map(object).collect();
+            let transaction = Box::new(Transaction { objects, ..Transaction::default() });
+            store.propose(vec![Command::Transaction(transaction)], soon()).await.unwrap();
+        }
+        // A snapshot leaves no event in memory.
+        store.install(Vec::new());
+
+        // The last change of each transaction has another prefix.
+        let mut cursor = store.watch(b"/registry/core/pods/1/", 1).unwrap();
+        let mut progress = 1;
+        let mut events = 0;
+        let mut was_split = false;
+        while progress < store.snapshot().revision() {
+            let batch = cursor.next(10).await.unwrap();
+            progress = batch.progress;
+            events += batch.events.len() as u64;
+            was_split |= batch.is_within_transaction;
+            assert_eq!(batch.is_within_transaction, (progress - 1) % OBJECTS > 0, "{progress}");
+        }
+        assert_eq!((events, was_split), (transactions * (OBJECTS / 2), is_split));
     }
 }
