@@ -42,7 +42,7 @@ struct Queue {
 }
 
 /// A write's place in the queue of its key, from its first conflict to its answer.
-pub(super) struct Place<'a> {
+pub(crate) struct Place<'a> {
     queues: &'a ConflictQueues,
     store: &'a dyn Store,
     key: &'a str,
@@ -51,14 +51,14 @@ pub(super) struct Place<'a> {
 }
 
 /// The right to make one attempt.
-pub(super) struct Turn<'a> {
+pub(crate) struct Turn<'a> {
     place: &'a Place<'a>,
     wins: MutexGuard<'a, u32>,
 }
 
 impl ConflictQueues {
     /// `None` for a store that does not time its commits: its writes are repeated at once.
-    pub(super) fn join<'a>(
+    pub(crate) fn join<'a>(
         &'a self,
         store: &'a dyn Store,
         key: &'a str,
@@ -77,7 +77,7 @@ impl ConflictQueues {
 
 impl Place<'_> {
     /// Waits behind the writes that are already waiting. Fails at the deadline.
-    pub(super) async fn turn(&self) -> Result<Turn<'_>, WriteError> {
+    pub(crate) async fn turn(&self) -> Result<Turn<'_>, WriteError> {
         match timeout_at(self.deadline, self.turns.lock()).await {
             Ok(wins) if Instant::now() < self.deadline => Ok(Turn { place: self, wins }),
             _ => Err(WriteError::OnSnapshot(Status::timeout(
@@ -131,7 +131,7 @@ impl Drop for Place<'_> {
 impl Turn<'_> {
     /// Makes an attempt. The turn ends with it, or lapses first, so that a slow webhook does not
     /// delay the other writes.
-    pub(super) async fn attempt<T>(
+    pub(crate) async fn attempt<T>(
         self,
         attempt: impl Future<Output = T>,
         has_won: impl FnOnce(&T) -> bool,

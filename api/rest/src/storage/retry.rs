@@ -39,7 +39,8 @@ where
 {
     let key = context.key(name);
     let mut snapshot = api.store.snapshot();
-    let mut is_first = true;
+    // A transaction has waited for a read index, and its commit checks what was read.
+    let mut is_first = context.staging.is_none();
     let mut place: Option<Place<'_>> = None;
     loop {
         let turn = match &place {

@@ -186,45 +186,67 @@ impl<'a> Attempt<'a> {
             self.compares.push(resolved.map_err(|status| Refused::of_condition(index, status))?);
         }
 
-        loop {
-            let snapshot = api.store.snapshot();
-            if !self.holds_in(&snapshot) {
-                return Ok(Decision::Unmet(snapshot.revision()));
-            }
-            let Built { command, effects } = match self.build(&snapshot).await? {
-                Ok(built) => built,
-                // A program that has lost its lock must learn that, and not what its successor did.
-                Err(refused) => {
-                    let latest = api.store.snapshot();
-                    let holds = self.holds_in(&latest);
-                    return Ok(if holds { refused } else { Decision::Unmet(latest.revision()) });
-                }
-            };
-            if self.is_dry || (self.objects.is_empty() && self.keys.is_empty()) {
-                return Ok(Decision::Checked(snapshot.revision()));
-            }
+        if let Some(decision) = self.try_once().await? {
+            return Ok(decision);
+        }
 
-            let objects = command.objects.len() as u64;
-            match self.commit(command, &effects).await? {
-                outcome @ Outcome::Txn { .. } => {
-                    return Ok(Decision::Committed { outcome, effects, objects });
+        // As in REST, the losers of a conflict take turns.
+        let latest = api.store.snapshot();
+        let key = self.objects.iter().find_map(|write| write.outdated_key(&latest));
+        drop(latest);
+        let place =
+            key.as_ref().and_then(|key| api.conflict_queues.join(&*api.store, key, *deadline));
+        while Instant::now() < *deadline {
+            let tried = match &place {
+                Some(place) => {
+                    let Ok(turn) = place.turn().await else { break };
+                    let has_won = |tried: &_| matches!(tried, Ok(Some(Decision::Committed { .. })));
+                    turn.attempt(Box::pin(self.try_once()), has_won).await
                 }
-                Outcome::Refused(Refusal::PRECONDITION_FAILED) => return Ok(Decision::Known),
-                // This master has applied what has changed.
-                Outcome::Refused(Refusal::Conflict { .. } | Refusal::LeaseNotFound) => {}
-                Outcome::Refused(Refusal::NotFound) => {
-                    let message = "the feature level has fallen below that of transactions";
-                    return Err(Status::unavailable(message).into());
-                }
-                Outcome::Refused(Refusal::OutcomeUnknown) => {
-                    return Err(Status::outcome_unknown().into());
-                }
-                other => return Err(Status::internal(format!("unexpected {other:?}")).into()),
+                None => Box::pin(self.try_once()).await,
+            };
+            if let Some(decision) = tried? {
+                return Ok(decision);
             }
-            if Instant::now() >= *deadline {
-                let late = ProposeError::NotApplied(Rejection::DeadlineExceeded);
-                return Err(Status::from_propose_error(&late).into());
+        }
+        let late = ProposeError::NotApplied(Rejection::DeadlineExceeded);
+        Err(Status::from_propose_error(&late).into())
+    }
+
+    /// Builds the transaction on the latest state, and commits it. `None` after a conflict: this
+    /// master has then applied what has changed.
+    async fn try_once(&mut self) -> Result<Option<Decision>, Refused> {
+        let store = &self.call.api.store;
+        let snapshot = store.snapshot();
+        if !self.holds_in(&snapshot) {
+            return Ok(Some(Decision::Unmet(snapshot.revision())));
+        }
+        let Built { command, effects } = match self.build(&snapshot).await? {
+            Ok(built) => built,
+            // A program that has lost its lock must learn that, and not what its successor did.
+            Err(refused) => {
+                let latest = store.snapshot();
+                let holds = self.holds_in(&latest);
+                return Ok(Some(if holds { refused } else { Decision::Unmet(latest.revision()) }));
             }
+        };
+        if self.is_dry || (self.objects.is_empty() && self.keys.is_empty()) {
+            return Ok(Some(Decision::Checked(snapshot.revision())));
+        }
+
+        let objects = command.objects.len() as u64;
+        match self.commit(command, &effects).await? {
+            outcome @ Outcome::Txn { .. } => {
+                Ok(Some(Decision::Committed { outcome, effects, objects }))
+            }
+            Outcome::Refused(Refusal::PRECONDITION_FAILED) => Ok(Some(Decision::Known)),
+            Outcome::Refused(Refusal::Conflict { .. } | Refusal::LeaseNotFound) => Ok(None),
+            Outcome::Refused(Refusal::NotFound) => {
+                let message = "the feature level has fallen below that of transactions";
+                Err(Status::unavailable(message).into())
+            }
+            Outcome::Refused(Refusal::OutcomeUnknown) => Err(Status::outcome_unknown().into()),
+            other => Err(Status::internal(format!("unexpected {other:?}")).into()),
         }
     }
 

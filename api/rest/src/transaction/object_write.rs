@@ -83,6 +83,12 @@ impl ObjectWrite {
         Ok(self.prepared.insert(prepared))
     }
 
+    /// The key of its object, if what it has staged is not valid in this snapshot.
+    pub(super) fn outdated_key(&self, snapshot: &Snapshot) -> Option<String> {
+        let prepared = self.prepared.as_ref().filter(|prepared| !prepared.is_valid_in(snapshot))?;
+        Some(prepared.target.context.key(&prepared.name))
+    }
+
     /// REST's response, after a transaction that began after `revision_before`.
     pub(super) async fn response(
         &mut self,

@@ -141,6 +141,34 @@ async fn a_transaction_is_applied_once_and_names_its_failed_write() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn contended_transactions_at_all_masters_finish() -> Result<()> {
+    const EACH: usize = 16;
+    let cluster = Cluster::up(3, 0)?;
+    let mut channels = Vec::new();
+    for master in 0..3 {
+        channels.push(connect_when_ready(&cluster, master).await?);
+    }
+    transact(&channels[0], transaction([create("a", 1), create("b", 1)])).await?;
+
+    let add = |number: usize| {
+        let patch = |name| {
+            let patch = json!({"data": {format!("k{number}"): ""}}).to_string().into();
+            Write::Patch(v1::PatchObjectRequest { target: map(name), patch, ..Default::default() })
+        };
+        transact(&channels[number % 3], transaction([patch("a"), patch("b")]))
+    };
+    let mut sizes = Vec::new();
+    for done in futures::future::try_join_all((0..3 * EACH).map(add)).await? {
+        let data = |index: usize| serde_json::from_slice::<Value>(&done.results[index].json);
+        assert_eq!(data(0)?["data"], data(1)?["data"]);
+        sizes.push(data(0)?["data"].as_object().context("data")?.len());
+    }
+    sizes.sort_unstable();
+    assert_eq!(sizes, Vec::from_iter(2..2 + 3 * EACH));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn watches_report_progress_only_where_a_transaction_ends() -> Result<()> {
     let cluster = Cluster::up(1, 0)?;
     let channel = connect_when_ready(&cluster, 0).await?;
