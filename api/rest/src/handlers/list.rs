@@ -161,7 +161,10 @@ pub(crate) async fn page(
     let remaining = match &last {
         Some(last) if filter.is_empty() => Some(match count {
             Some(count) => count - items.len(),
-            None => snapshot.range(prefix.as_bytes(), Some(last.as_bytes())).count(),
+            None => snapshot.count_between(&KeyRange {
+                start: format!("{last}\0").into(),
+                ..KeyRange::prefix(prefix.clone().into())
+            }),
         }),
         _ => None,
     };
