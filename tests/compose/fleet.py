@@ -106,7 +106,8 @@ def depose(project: Project) -> None:
     assert not changed, f"a deposed controller has created or deleted {changed}"
 
 
-def depose_while_scaling(project: Project, wanted: int) -> None:
+def depose_while_scaling(project: Project, wanted: int) -> bool:
+    """Returns whether a deposal came before the controller was done."""
     shell(f"{KUBECTL} scale fleet/web --replicas={wanted}")
     sizes = [size(project)]
     while len(sizes) <= DEPOSALS and sizes[-1] != wanted:
@@ -115,8 +116,17 @@ def depose_while_scaling(project: Project, wanted: int) -> None:
         etcdctl(f"del {ELECTION}rival")
         wait_for("its next step", lambda: sizes[-1] == wanted or size(project) != sizes[-1])
     print(f"deposed at the sizes {sizes[1:]}")
-    assert sizes[1:] and sizes[1] != wanted, "the controller was done before its first deposal"
     check_size(project, wanted)
+    return any(found != wanted for found in sizes[1:])
+
+
+def repeat_a_refused_step(project: Project) -> None:
+    shell(f"{KUBECTL} create quota none --hard=count/machines.fleet.example.com=0")
+    wait_for("the quota", lambda: shell(f"{KUBECTL} get quota none -o jsonpath={{.status.used}}"))
+    shell(f"{KUBECTL} scale fleet/web --replicas=1")
+    wait_for("a refusal", lambda: "exceeded quota" in shell(f"{COMPOSE} logs fleet-controller"))
+    shell(f"{KUBECTL} delete quota none")
+    check_size(project, 1)
 
 
 def test(project: Project) -> None:
@@ -130,6 +140,8 @@ def test(project: Project) -> None:
 
     shell(f"{COMPOSE} stop fleet-worker")
     assert not entries("/fleet/machines/"), "a worker that is stopped must resign"
-    depose_while_scaling(project, POOL_SIZE)
-    depose_while_scaling(project, 0)
-    shell(f"{KUBECTL} delete fleet web")
+    # A fast controller can be done before a slow test deposes it.
+    rounds = ([depose_while_scaling(project, wanted) for wanted in (POOL_SIZE, 0)] for _ in range(10))
+    assert any(all(directions) for directions in rounds), "the controller was always done before its first deposal"
+    repeat_a_refused_step(project)
+    shell(f"{KUBECTL} delete namespace fleet --timeout=60s")

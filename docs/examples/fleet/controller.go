@@ -58,17 +58,21 @@ func main() {
 	host, _ := os.Hostname()
 	log.Fatal(cluster.Lead(ctx, "/fleet/controller", []byte(host), 5*time.Second, func(ctx context.Context, lock *client.Lock) error {
 		log.Print("leads with the token ", lock.Token())
-		// Each step changes a status, and so brings the next update.
-		for update, err := range fleets.Changes(ctx) {
-			if err != nil {
-				return err
-			}
-			for key := range update.View.All() {
-				decide := func(tx *client.Tx) error { return step(tx, path.Base(key)) }
-				if _, err := cluster.Atomically(ctx, decide, lock.Guard()); err != nil {
-					log.Printf("%s: %v", key, err)
+		// Each step changes a status, and so brings the next update. So does each round, which repeats steps that have failed.
+		for ctx.Err() == nil {
+			round, cancel := context.WithTimeout(ctx, 5*time.Second)
+			for update, err := range fleets.Changes(round) {
+				if err != nil && round.Err() == nil {
+					log.Fatal(err)
+				}
+				for key := range update.View.All() {
+					decide := func(tx *client.Tx) error { return step(tx, path.Base(key)) }
+					if _, err := cluster.Atomically(ctx, decide, lock.Guard()); err != nil {
+						log.Printf("%s: %v", key, err)
+					}
 				}
 			}
+			cancel()
 		}
 		return nil
 	}))

@@ -46,7 +46,9 @@ metadata: {name: fleet-is-empty}
 spec:
   matchConstraints:
     resourceRules: [{apiGroups: [fleet.example.com], apiVersions: [v1], resources: [fleets], operations: [DELETE]}]
-  validations: [{expression: "oldObject.?status.?size.orValue(0) + oldObject.spec.size == 0", message: scale the Fleet to 0 first}]
+  validations:
+  - expression: has(namespaceObject.metadata.deletionTimestamp) || oldObject.?status.?size.orValue(0) + oldObject.spec.size == 0
+    message: scale the Fleet to 0 first
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
