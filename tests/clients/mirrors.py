@@ -231,6 +231,28 @@ class Mirrors(Scenario):
             master.send(message(kind, 12, 11, initial=True, a=3))
             self.assertEqual([driver("changes"), driver("view", 0)], ["a:2>3", "12 a=3"])
 
+    def test_a_mirror_takes_the_older_state_of_another_lineage(self) -> None:
+        for kind, master, driver in self.scripted_mirrors():
+            master.send(message(kind, 9, 8, initial=True, a=2) | {"lineage": 1}, "UNAVAILABLE")
+            self.assertEqual([driver.receive(), driver("changes"), master.next_request().lineage], ["ok", "a:->2", 1])
+            master.send("OUT_OF_RANGE")
+            self.assertEqual(master.next_request().lineage, 0)
+            master.send(message(kind, 8, 8, initial=True, a=3) | {"lineage": 2}, "UNAVAILABLE")
+            self.assertEqual([driver("changes"), driver("view", 0)], ["a:2>3", "8 a=3"])
+            request = master.next_request()
+            self.assertEqual((request.after, request.lineage), (8, 2))
+
+    def test_a_mirror_that_has_begun_outlasts_failed_webhooks_and_old_masters(self) -> None:
+        for kind, master, driver in self.scripted_mirrors():
+            master.send(message(kind, 5, 4, initial=True, a=1), "INTERNAL InternalError")
+            self.assertEqual([driver.receive(), driver("changes")], ["ok", "a:->1"])
+            for _ in range(4):
+                self.assertEqual(master.next_request().after, 5)
+                master.send("UNIMPLEMENTED")
+            self.assertEqual(master.next_request().after, 5)
+            master.send(message(kind, 6, 6, a=2))
+            self.assertEqual(driver("changes"), "a:1>2")
+
     def test_a_mirror_leaves_an_old_master_or_fails_clearly(self) -> None:
         for is_upgraded in (True, False):
             for kind, master, driver in self.scripted_mirrors():

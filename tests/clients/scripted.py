@@ -19,7 +19,7 @@ SERVING = b"\x08\x01"
 class ScriptedMaster:
     """Serves Store/Watch, Store/List and Objects/WatchBatches. Other calls are UNIMPLEMENTED.
 
-    A step of the script is the fields of a message, or the name of the status that ends the stream.
+    A step of the script is the fields of a message, or the name of the status that ends the stream, with the API's reason after a space.
     """
 
     def __init__(self) -> None:
@@ -63,7 +63,9 @@ class ScriptedMaster:
             self._streams.put((request, steps))
             for step in iter(steps.get, "OK"):
                 if isinstance(step, str):
-                    context.abort(self._grpc.StatusCode[step], "scripted")
+                    code, _, reason = step.partition(" ")
+                    context.set_trailing_metadata([("trireme-reason", reason)] if reason else [])
+                    context.abort(self._grpc.StatusCode[code], "scripted")
                 yield response(**step)
 
     def _signs_of_life(self, _request: bytes, context: Any) -> Iterator[bytes]:

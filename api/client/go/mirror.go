@@ -41,8 +41,10 @@ type Mirror[T any] struct {
 	isShared     bool
 	readers      map[*reader[T]]struct{}
 	needsContent bool
-	reportAt     uint64
-	closeStream  context.CancelFunc
+	// That of the cluster which has sent the content.
+	lineage     uint64
+	reportAt    uint64
+	closeStream context.CancelFunc
 }
 
 // reader has the keys that have changed since its last update, with their values in that.
@@ -172,13 +174,17 @@ func (m *Mirror[T]) takeUpdate(r *reader[T], isFirst bool) (ViewUpdate[T], <-cha
 func (m *Mirror[T]) run() error {
 	unsupportedAnswers := 0
 	for m.ctx.Err() == nil {
-		switch wasClosed, err := m.follow(func() { unsupportedAnswers = 0 }); {
+		switch wasClosed, err := m.follow(); {
 		case wasClosed:
 		case status.Code(err) == codes.OutOfRange:
-			m.client.config.Logger.Debug("a mirror starts over: its revision is compacted", "revision", m.view.Revision)
+			m.client.config.Logger.Debug("a mirror starts over: its revision is compacted, or of another cluster", "revision", m.view.Revision)
 			m.mutex.Lock()
 			m.needsContent = true
 			m.mutex.Unlock()
+		case m.view.Revision > 0 && (status.Code(err) == codes.Internal || isUnsupported(err)):
+			// Only a refusal ends a mirror that has begun: a webhook or an upgraded master can return.
+			m.client.leaveMaster(err)
+			pause(m.ctx)
 		case isUnsupported(err):
 			if unsupportedAnswers++; unsupportedAnswers >= triesPerAddress*len(m.client.config.Masters) {
 				return unsupportedError("a mirror")
@@ -193,7 +199,7 @@ func (m *Mirror[T]) run() error {
 }
 
 // follow reads one stream, through failovers, until it fails or is closed.
-func (m *Mirror[T]) follow(onProgress func()) (wasClosed bool, err error) {
+func (m *Mirror[T]) follow() (wasClosed bool, err error) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	defer cancel()
 	m.mutex.Lock()
@@ -201,20 +207,19 @@ func (m *Mirror[T]) follow(onProgress func()) (wasClosed bool, err error) {
 	request := m.requestLocked()
 	m.mutex.Unlock()
 
-	apply := func(values map[string]*T, revision uint64) error {
-		if m.needsContent && revision < m.view.Revision {
+	apply := func(values map[string]*T, revision, lineage uint64) error {
+		if m.needsContent && lineage == m.lineage && revision < m.view.Revision {
 			m.client.config.Logger.Warn("a mirror keeps its revision: a master has an older state", "revision", m.view.Revision)
 			return errStaleContent
 		}
-		onProgress()
 		m.mutex.Lock()
 		defer m.mutex.Unlock()
-		m.applyLocked(values, revision)
+		m.applyLocked(values, revision, lineage)
 		proto.Reset(request)
 		proto.Merge(request, m.requestLocked())
 		return nil
 	}
-	// Only this goroutine writes needsContent and the revision, so it reads them without the mutex.
+	// Only this goroutine writes needsContent, the lineage and the revision, so it reads them without the mutex.
 	err = m.client.resume(ctx, m.source.method, request, func(stream grpc.ClientStream) error {
 		return m.source.read(stream, m.needsContent, apply)
 	})
@@ -223,16 +228,17 @@ func (m *Mirror[T]) follow(onProgress func()) (wasClosed bool, err error) {
 
 func (m *Mirror[T]) requestLocked() proto.Message {
 	var after *uint64
+	var lineage uint64
 	if !m.needsContent {
-		after = proto.Uint64(m.view.Revision)
+		after, lineage = proto.Uint64(m.view.Revision), m.lineage
 	}
 	if m.reportAt <= m.view.Revision {
 		m.reportAt = 0
 	}
-	return m.source.request(after, m.reportAt)
+	return m.source.request(after, m.reportAt, lineage)
 }
 
-func (m *Mirror[T]) applyLocked(values map[string]*T, revision uint64) {
+func (m *Mirror[T]) applyLocked(values map[string]*T, revision, lineage uint64) {
 	if m.needsContent {
 		for key := range m.view.items {
 			if _, isKept := values[key]; !isKept {
@@ -240,6 +246,7 @@ func (m *Mirror[T]) applyLocked(values map[string]*T, revision uint64) {
 			}
 		}
 		m.needsContent = false
+		m.view.Revision, m.lineage = revision, lineage
 	}
 
 	for key, value := range values {

@@ -17,9 +17,9 @@ import (
 type source[T any] struct {
 	method string
 	// request asks for the changes after a revision, or with nil for the whole content first.
-	request func(after *uint64, reportAt uint64) proto.Message
-	// read passes on whole transactions and their revision, until either fails. A nil value is a deletion.
-	read  func(stream grpc.ClientStream, isInitial bool, apply func(map[string]*T, uint64) error) error
+	request func(after *uint64, reportAt, lineage uint64) proto.Message
+	// read passes on whole transactions, their revision and their lineage, until either fails. A nil value is a deletion.
+	read  func(stream grpc.ClientStream, isInitial bool, apply func(map[string]*T, uint64, uint64) error) error
 	equal func(a, b *T) bool
 }
 
@@ -27,15 +27,15 @@ type source[T any] struct {
 func (c *Client) Mirror(ctx context.Context, prefix string) (*Mirror[pb.Entry], error) {
 	return startMirror(ctx, c, source[pb.Entry]{
 		method: "Store/Watch",
-		request: func(after *uint64, reportAt uint64) proto.Message {
-			return &pb.WatchRequest{Keys: Prefix(prefix), After: after, Initial: after == nil, ReportAt: reportAt}
+		request: func(after *uint64, reportAt, lineage uint64) proto.Message {
+			return &pb.WatchRequest{Keys: Prefix(prefix), After: after, Initial: after == nil, ReportAt: reportAt, Lineage: lineage}
 		},
 		read:  readEntries,
 		equal: func(a, b *pb.Entry) bool { return proto.Equal(a, b) },
 	})
 }
 
-func readEntries(stream grpc.ClientStream, isInitial bool, apply func(map[string]*pb.Entry, uint64) error) error {
+func readEntries(stream grpc.ClientStream, isInitial bool, apply func(map[string]*pb.Entry, uint64, uint64) error) error {
 	var held []*pb.Event
 	for {
 		var message pb.WatchResponse
@@ -57,7 +57,7 @@ func readEntries(stream grpc.ClientStream, isInitial bool, apply func(map[string
 				values[string(entry.GetKey())] = nil
 			}
 		}
-		if err := apply(values, message.Progress); err != nil {
+		if err := apply(values, message.Progress, message.Lineage); err != nil {
 			return err
 		}
 	}
@@ -71,17 +71,18 @@ func (c *Client) MirrorObjects(ctx context.Context, collection *pb.ObjectRef, se
 	target := proto.Clone(collection).(*pb.ObjectRef)
 	return startMirror(ctx, c, source[pb.Object]{
 		method: "Objects/WatchBatches",
-		request: func(after *uint64, reportAt uint64) proto.Message {
+		request: func(after *uint64, reportAt, lineage uint64) proto.Message {
 			return &pb.WatchBatchesRequest{
-				Target: target, LabelSelector: selectors.Label, FieldSelector: selectors.Field, After: after, ReportAt: reportAt,
+				Target: target, LabelSelector: selectors.Label, FieldSelector: selectors.Field,
+				After: after, ReportAt: reportAt, Lineage: lineage,
 			}
 		},
 		read:  readObjects,
-		equal: func(a, b *pb.Object) bool { return a.GetResourceVersion() == b.GetResourceVersion() },
+		equal: func(a, b *pb.Object) bool { return proto.Equal(a, b) },
 	})
 }
 
-func readObjects(stream grpc.ClientStream, _ bool, apply func(map[string]*pb.Object, uint64) error) error {
+func readObjects(stream grpc.ClientStream, _ bool, apply func(map[string]*pb.Object, uint64, uint64) error) error {
 	held := map[string]*pb.Object{}
 	for {
 		var message pb.ObjectEventBatch
@@ -98,7 +99,7 @@ func readObjects(stream grpc.ClientStream, _ bool, apply func(map[string]*pb.Obj
 			}
 		}
 		if message.Progress != 0 {
-			if err := apply(held, message.Progress); err != nil {
+			if err := apply(held, message.Progress, message.Lineage); err != nil {
 				return err
 			}
 			held = map[string]*pb.Object{}

@@ -157,7 +157,11 @@ mod tests {
             }),
             ..Default::default()
         };
-        v1::WatchResponse { events: events.iter().map(event).collect(), progress, initial: false }
+        v1::WatchResponse {
+            events: events.iter().map(event).collect(),
+            progress,
+            ..Default::default()
+        }
     }
 
     fn keys(events: &[v1::Event]) -> Vec<String> {

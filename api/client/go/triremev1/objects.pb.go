@@ -627,8 +627,9 @@ type WatchBatchesRequest struct {
 	FieldSelector string                 `protobuf:"bytes,3,opt,name=field_selector,json=fieldSelector,proto3" json:"field_selector,omitempty"`
 	// Changes above this revision; OUT_OF_RANGE when it is compacted. Absent: every object of the latest state as ADDED first.
 	After *uint64 `protobuf:"varint,4,opt,name=after,proto3,oneof" json:"after,omitempty"`
-	// As in store.proto's WatchRequest.
+	// Both as in store.proto's WatchRequest.
 	ReportAt      uint64 `protobuf:"varint,5,opt,name=report_at,json=reportAt,proto3" json:"report_at,omitempty"`
+	Lineage       uint64 `protobuf:"fixed64,6,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -698,13 +699,22 @@ func (x *WatchBatchesRequest) GetReportAt() uint64 {
 	return 0
 }
 
+func (x *WatchBatchesRequest) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
+}
+
 type ObjectEventBatch struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In order, without gap or repetition, and without BOOKMARK.
 	Events []*ObjectEvent `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// Every event up to this revision has now been sent, and none above it: go on after it. It never lies within a
 	// transaction. 0: the next message continues this batch.
-	Progress      uint64 `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	Progress uint64 `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"`
+	// The cluster's lineage. Revisions of two lineages cannot be compared.
+	Lineage       uint64 `protobuf:"fixed64,3,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -749,6 +759,13 @@ func (x *ObjectEventBatch) GetEvents() []*ObjectEvent {
 func (x *ObjectEventBatch) GetProgress() uint64 {
 	if x != nil {
 		return x.Progress
+	}
+	return 0
+}
+
+func (x *ObjectEventBatch) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
 	}
 	return 0
 }
@@ -2197,17 +2214,19 @@ const file_trireme_v1_objects_proto_rawDesc = "" +
 	"\bBOOKMARK\x10\x00\x12\t\n" +
 	"\x05ADDED\x10\x01\x12\f\n" +
 	"\bMODIFIED\x10\x02\x12\v\n" +
-	"\aDELETED\x10\x03\"\xd4\x01\n" +
+	"\aDELETED\x10\x03\"\xee\x01\n" +
 	"\x13WatchBatchesRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.trireme.v1.ObjectRefR\x06target\x12%\n" +
 	"\x0elabel_selector\x18\x02 \x01(\tR\rlabelSelector\x12%\n" +
 	"\x0efield_selector\x18\x03 \x01(\tR\rfieldSelector\x12\x19\n" +
 	"\x05after\x18\x04 \x01(\x04H\x00R\x05after\x88\x01\x01\x12\x1b\n" +
-	"\treport_at\x18\x05 \x01(\x04R\breportAtB\b\n" +
-	"\x06_after\"_\n" +
+	"\treport_at\x18\x05 \x01(\x04R\breportAt\x12\x18\n" +
+	"\alineage\x18\x06 \x01(\x06R\alineageB\b\n" +
+	"\x06_after\"y\n" +
 	"\x10ObjectEventBatch\x12/\n" +
 	"\x06events\x18\x01 \x03(\v2\x17.trireme.v1.ObjectEventR\x06events\x12\x1a\n" +
-	"\bprogress\x18\x02 \x01(\x04R\bprogress\"d\n" +
+	"\bprogress\x18\x02 \x01(\x04R\bprogress\x12\x18\n" +
+	"\alineage\x18\x03 \x01(\x06R\alineage\"d\n" +
 	"\fWriteOptions\x12\x17\n" +
 	"\adry_run\x18\x01 \x01(\bR\x06dryRun\x12#\n" +
 	"\rfield_manager\x18\x02 \x01(\tR\ffieldManager\x12\x16\n" +

@@ -705,7 +705,9 @@ type WatchRequest struct {
 	// In place of `after`: begin with every entry of the latest state as a PUT, in key order.
 	Initial bool `protobuf:"varint,4,opt,name=initial,proto3" json:"initial,omitempty"`
 	// Progress is reported as soon as it reaches this revision. Otherwise it can take 5 s when nothing happens in the range.
-	ReportAt      uint64 `protobuf:"varint,5,opt,name=report_at,json=reportAt,proto3" json:"report_at,omitempty"`
+	ReportAt uint64 `protobuf:"varint,5,opt,name=report_at,json=reportAt,proto3" json:"report_at,omitempty"`
+	// That of the state which `after` belongs to. Another cluster, such as a restored one, answers OUT_OF_RANGE. 0: any.
+	Lineage       uint64 `protobuf:"fixed64,6,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -775,6 +777,13 @@ func (x *WatchRequest) GetReportAt() uint64 {
 	return 0
 }
 
+func (x *WatchRequest) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
+}
+
 type WatchResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In order of their revisions, without gap or repetition.
@@ -783,7 +792,9 @@ type WatchResponse struct {
 	// It never lies within a transaction. Events above it belong to one that the next messages continue.
 	Progress uint64 `protobuf:"varint,2,opt,name=progress,proto3" json:"progress,omitempty"`
 	// The events are initial entries. Progress is 0 until the last such message, which has the revision of their state.
-	Initial       bool `protobuf:"varint,3,opt,name=initial,proto3" json:"initial,omitempty"`
+	Initial bool `protobuf:"varint,3,opt,name=initial,proto3" json:"initial,omitempty"`
+	// With `initial`: the cluster's lineage. Revisions of two lineages cannot be compared.
+	Lineage       uint64 `protobuf:"fixed64,4,opt,name=lineage,proto3" json:"lineage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -837,6 +848,13 @@ func (x *WatchResponse) GetInitial() bool {
 		return x.Initial
 	}
 	return false
+}
+
+func (x *WatchResponse) GetLineage() uint64 {
+	if x != nil {
+		return x.Lineage
+	}
+	return 0
 }
 
 type Event struct {
@@ -1951,18 +1969,20 @@ const file_trireme_v1_store_proto_rawDesc = "" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12+\n" +
 	"\aentries\x18\x02 \x03(\v2\x11.trireme.v1.EntryR\aentries\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1a\n" +
-	"\bprefixes\x18\x04 \x03(\fR\bprefixes\"\xb9\x01\n" +
+	"\bprefixes\x18\x04 \x03(\fR\bprefixes\"\xd3\x01\n" +
 	"\fWatchRequest\x12(\n" +
 	"\x04keys\x18\x01 \x01(\v2\x14.trireme.v1.KeyRangeR\x04keys\x12\x19\n" +
 	"\x05after\x18\x02 \x01(\x04H\x00R\x05after\x88\x01\x01\x12#\n" +
 	"\rwith_previous\x18\x03 \x01(\bR\fwithPrevious\x12\x18\n" +
 	"\ainitial\x18\x04 \x01(\bR\ainitial\x12\x1b\n" +
-	"\treport_at\x18\x05 \x01(\x04R\breportAtB\b\n" +
-	"\x06_after\"p\n" +
+	"\treport_at\x18\x05 \x01(\x04R\breportAt\x12\x18\n" +
+	"\alineage\x18\x06 \x01(\x06R\alineageB\b\n" +
+	"\x06_after\"\x8a\x01\n" +
 	"\rWatchResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.trireme.v1.EventR\x06events\x12\x1a\n" +
 	"\bprogress\x18\x02 \x01(\x04R\bprogress\x12\x18\n" +
-	"\ainitial\x18\x03 \x01(\bR\ainitial\"\xa8\x01\n" +
+	"\ainitial\x18\x03 \x01(\bR\ainitial\x12\x18\n" +
+	"\alineage\x18\x04 \x01(\x06R\alineage\"\xa8\x01\n" +
 	"\x05Event\x12*\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x16.trireme.v1.Event.KindR\x04kind\x12'\n" +
 	"\x05entry\x18\x02 \x01(\v2\x11.trireme.v1.EntryR\x05entry\x12-\n" +

@@ -78,15 +78,15 @@ class Source(Generic[K, V]):
     method: str
     # The request for the changes after a revision, or for the whole content first.
     request: Callable[[int | None], Any]
-    # Yields whole transactions, and their revision. None is a deletion. The first is the whole content, if that was asked for.
-    read: Callable[[Any, Iterator[Any]], Iterator[tuple[dict[K, V | None], int]]]
+    # Yields whole transactions, and their last message. None is a deletion. The first is the whole content, if that was asked for.
+    read: Callable[[Any, Iterator[Any]], Iterator[tuple[dict[K, V | None], Any]]]
 
 
 def keys_source(prefix: bytes) -> Source[bytes, store.Entry]:
     def request(after: int | None) -> store.WatchRequest:
         return store.WatchRequest(keys={"start": prefix, "prefix": True}, after=after, initial=after is None)
 
-    def read(sent: store.WatchRequest, messages: Iterator[store.WatchResponse]) -> Iterator[tuple[dict[bytes, store.Entry | None], int]]:
+    def read(sent: store.WatchRequest, messages: Iterator[store.WatchResponse]) -> Iterator[tuple[dict[bytes, store.Entry | None], Any]]:
         is_initial = sent.initial
         held: list[store.Event] = []
         for message in messages:
@@ -97,7 +97,7 @@ def keys_source(prefix: bytes) -> Source[bytes, store.Entry]:
                 is_initial = False
                 whole = [event for event in held if event.entry.mod_revision <= message.progress]
                 held = held[len(whole) :]
-                yield {event.entry.key: copied(event.entry) if event.kind == event.PUT else None for event in whole}, message.progress
+                yield {event.entry.key: copied(event.entry) if event.kind == event.PUT else None for event in whole}, message
 
     return Source("Store/Watch", request, read)
 
@@ -113,7 +113,7 @@ def objects_source(target: objects.ObjectRef, label_selector: str, field_selecto
     def request(after: int | None) -> objects.WatchBatchesRequest:
         return objects.WatchBatchesRequest(target=target, label_selector=label_selector, field_selector=field_selector, after=after)
 
-    def read(_sent: object, messages: Iterator[objects.ObjectEventBatch]) -> Iterator[tuple[dict[str, Any], int]]:
+    def read(_sent: object, messages: Iterator[objects.ObjectEventBatch]) -> Iterator[tuple[dict[str, Any], Any]]:
         held: dict[str, Any] = {}
         for message in messages:
             for event in message.events:
@@ -122,7 +122,7 @@ def objects_source(target: objects.ObjectRef, label_selector: str, field_selecto
                 key = f"{metadata['namespace']}/{metadata['name']}" if metadata.get("namespace") else metadata["name"]
                 held[key] = None if event.type == event.DELETED else body
             if message.progress:
-                yield held, message.progress
+                yield held, message
                 held = {}
 
     return Source("Objects/WatchBatches", request, read)
@@ -150,6 +150,8 @@ class Mirror(Generic[K, V]):
         # Whether a view has `_items`, which must then be copied before a change.
         self._is_shared = False
         self._revision = 0
+        # That of the cluster which has sent the content.
+        self._lineage = 0
         self._error: Exception | None = None
         # For each reader, the keys that have changed since its last update, with their values in that.
         self._unread: dict[Cancellation, dict[K, V | None]] = {}
@@ -256,24 +258,27 @@ class Mirror(Generic[K, V]):
             request = self._request()
 
         def read(messages: Iterator[Any]) -> Iterator[None]:
-            for values, revision in self._source.read(request, messages):
+            for values, message in self._source.read(request, messages):
                 with self._changed:
-                    self._apply(values, revision)
+                    self._apply(values, message.progress, message.lineage)
                     request.CopyFrom(self._request())
                 yield
 
         try:
             with self._closed.register(stream.cancel):
                 for _ in self._connection._resume(self._source.method, request, read, stream):
-                    self._unsupported_answers = 0
+                    pass
         except _StaleContent:
             LOG.warning("a mirror keeps its revision %d: a master has an older state", self._revision)
             self._leave_master("its state is older than a mirror's")
         except grpc.RpcError as error:
             if error.code() == Code.OUT_OF_RANGE:
-                LOG.debug("a mirror starts over: its revision %d is compacted", self._revision)
+                LOG.debug("a mirror starts over: its revision %d is compacted, or of another cluster", self._revision)
                 with self._changed:
                     self._needs_content = True
+            elif self._revision and (error.code() == Code.INTERNAL or is_unknown_call(error)):
+                # Only a refusal ends a mirror that has begun: a webhook or an upgraded master can return.
+                self._leave_master(error.details())
             elif is_unknown_call(error):
                 self._unsupported_answers += 1
                 if self._unsupported_answers >= TRIES_PER_ADDRESS * len(self._connection._config.masters):
@@ -285,18 +290,20 @@ class Mirror(Generic[K, V]):
     def _request(self) -> Any:
         request = self._source.request(None if self._needs_content else self._revision)
         request.report_at = self._report_at if self._report_at > self._revision else 0
+        request.lineage = 0 if self._needs_content else self._lineage
         return request
 
     def _leave_master(self, reason: str) -> None:
         self._connection._fail_over(self._connection._failover.current, reason)
         self._closed.event.wait(pause_seconds())
 
-    def _apply(self, values: dict[K, V | None], revision: int) -> None:
+    def _apply(self, values: dict[K, V | None], revision: int, lineage: int) -> None:
         if self._needs_content:
-            if revision < self._revision:
+            if lineage == self._lineage and revision < self._revision:
                 raise _StaleContent
             values = {**dict.fromkeys(self._items), **values}
             self._needs_content = False
+            self._revision, self._lineage = revision, lineage
 
         for key, new in values.items():
             old = self._items.get(key)

@@ -25,6 +25,8 @@ pub(super) struct Follower<S: Source> {
     content: watch::Sender<Content<S::Key, S::Value>>,
     /// Whether the next stream must begin with the present content.
     starts_over: bool,
+    /// That of the cluster which has sent the content.
+    lineage: u64,
     /// It begins again only when the view advances, so that streams which fail early are paced.
     backoff: Backoff,
     refusals: Refusals,
@@ -44,7 +46,15 @@ impl<S: Source> Follower<S> {
         content: watch::Sender<Content<S::Key, S::Value>>,
     ) -> Self {
         let backoff = Backoff::of(&masters);
-        Self { masters, source, content, starts_over: true, backoff, refusals: Refusals::default() }
+        Self {
+            masters,
+            source,
+            content,
+            starts_over: true,
+            lineage: 0,
+            backoff,
+            refusals: Refusals::default(),
+        }
     }
 
     /// Runs until a permanent failure, which it leaves in the content.
@@ -66,7 +76,8 @@ impl<S: Source> Follower<S> {
         let start = {
             let content = self.content.borrow();
             let after = (!self.starts_over).then(|| content.view.revision());
-            Start { after, report_at: content.next_awaited().unwrap_or(0) }
+            let lineage = if self.starts_over { 0 } else { self.lineage };
+            Start { after, report_at: content.next_awaited().unwrap_or(0), lineage }
         };
         let opening = self.source.open(connection.channel(), self.masters.request(start)?);
         let mut stream =
@@ -84,7 +95,7 @@ impl<S: Source> Follower<S> {
             self.refusals = Refusals::default();
             pending.extend(batch.events);
             if batch.progress > 0 {
-                self.commit(&mut pending, batch.progress)?;
+                self.commit(&mut pending, batch.progress, batch.lineage)?;
                 // The next message may be here already. A reader that waits gets this state first.
                 tokio::task::yield_now().await;
             }
@@ -113,9 +124,10 @@ impl<S: Source> Follower<S> {
         &mut self,
         pending: &mut Vec<Event<S::Key, S::Value>>,
         progress: u64,
+        lineage: u64,
     ) -> Result<(), Status> {
         let revision = self.content.borrow().view.revision();
-        if self.starts_over && progress < revision {
+        if self.starts_over && lineage == self.lineage && progress < revision {
             let message = format!("its revision {progress} is older than the mirror's {revision}");
             return Err(Status::unavailable(message));
         }
@@ -125,6 +137,7 @@ impl<S: Source> Follower<S> {
         if self.starts_over {
             let items = complete.filter_map(|(key, value)| Some((key, value?))).collect();
             self.content.send_modify(|content| content.replace(items, progress));
+            self.lineage = lineage;
         } else if progress > revision {
             self.content.send_modify(|content| content.apply(complete, progress));
         } else {
@@ -139,6 +152,8 @@ impl<S: Source> Follower<S> {
     async fn recover(&mut self, connection: &Connection, status: Status) -> Result<(), Error> {
         let failover = &self.masters.failover;
         let refusals = &mut self.refusals;
+        // Only a refusal ends a mirror that has begun: a webhook or an upgraded master can return.
+        let has_begun = self.content.borrow().view.revision() > 0;
         self.content.send_modify(|content| content.last_failure = Some(status.message().into()));
         if status.code() == Code::OutOfRange && !may_resume(&status) {
             tracing::debug!(reason = status.message(), "a mirror starts over");
@@ -147,6 +162,8 @@ impl<S: Source> Follower<S> {
             failover.fail_over(connection, &status);
             self.backoff.check_trust(&status)?;
             refusals.has_renewed_identity = false;
+        } else if has_begun && (status.code() == Code::Internal || is_unknown_call(&status)) {
+            failover.fail_over(connection, &status);
         } else if is_unknown_call(&status) {
             let status = old_master("mirrors");
             refusals.old_masters += 1;

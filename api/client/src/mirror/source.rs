@@ -16,6 +16,8 @@ pub(super) struct Start {
     pub(super) after: Option<u64>,
     /// The revision whose progress the master reports at once; 0 for none.
     pub(super) report_at: u64,
+    /// That of the state which `after` belongs to; 0 for the present content.
+    pub(super) lineage: u64,
 }
 
 /// A message of a stream.
@@ -24,6 +26,8 @@ pub(super) struct Batch<K, V> {
     pub(super) events: Vec<Event<K, V>>,
     /// The end of a transaction, up to which all events have come; 0 if the message tells none.
     pub(super) progress: u64,
+    /// That of the present content.
+    pub(super) lineage: u64,
 }
 
 #[derive(Debug)]
@@ -67,12 +71,13 @@ impl Source for Keys {
         channel: Channel,
         start: Request<Start>,
     ) -> Result<Response<Streaming<Self::Message>>, Status> {
-        let request = start.map(|Start { after, report_at }| v1::WatchRequest {
+        let request = start.map(|Start { after, report_at, lineage }| v1::WatchRequest {
             keys: Some(self.0.clone()),
             after,
             with_previous: false,
             initial: after.is_none(),
             report_at,
+            lineage,
         });
         store_client(channel).watch(request).await
     }
@@ -93,7 +98,7 @@ impl Source for Keys {
             Event { key, due_at: entry.mod_revision, value: is_put.then_some(entry) }
         };
         let events = message.events.into_iter().map(decode).collect();
-        Ok(Batch { events, progress: message.progress })
+        Ok(Batch { events, progress: message.progress, lineage: message.lineage })
     }
 }
 
@@ -110,9 +115,10 @@ impl Source for Objects {
         channel: Channel,
         start: Request<Start>,
     ) -> Result<Response<Streaming<Self::Message>>, Status> {
-        let request = start.map(|Start { after, report_at }| v1::WatchBatchesRequest {
+        let request = start.map(|Start { after, report_at, lineage }| v1::WatchBatchesRequest {
             after,
             report_at,
+            lineage,
             ..self.0.clone()
         });
         objects_client(channel).watch_batches(request).await
@@ -126,7 +132,7 @@ impl Source for Objects {
             Ok(Event { key: key_of(&object)?, value: exists.then_some(object), due_at: 0 })
         };
         let events = message.events.into_iter().map(decode).collect::<Result<_, Status>>()?;
-        Ok(Batch { events, progress: message.progress })
+        Ok(Batch { events, progress: message.progress, lineage: message.lineage })
     }
 }
 

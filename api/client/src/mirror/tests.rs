@@ -86,7 +86,9 @@ impl Stream {
             v1::Event { kind: kind.into(), entry: Some(entry), previous: None }
         };
         let events = events.iter().map(event).collect();
-        self.messages.send(Ok(v1::WatchResponse { events, progress, initial })).unwrap();
+        self.messages
+            .send(Ok(v1::WatchResponse { events, progress, initial, lineage: 1 }))
+            .unwrap();
     }
 
     fn fail(self, code: Code) {

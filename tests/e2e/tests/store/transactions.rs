@@ -222,6 +222,29 @@ async fn watches_report_progress_only_where_a_transaction_ends() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_watch_goes_on_only_within_its_lineage() -> Result<()> {
+    let cluster = Cluster::up(1, 0)?;
+    let channel = connect_when_ready(&cluster, 0).await?;
+    let after = Some(transact(&channel, transaction([put("/a")])).await?.revision);
+    let (mut store, mut objects) = (StoreClient::new(channel.clone()), ObjectsClient::new(channel));
+    let keys = v1::WatchRequest { keys: prefix("/a"), ..Default::default() };
+    let maps = v1::WatchBatchesRequest { target: map("none"), ..Default::default() };
+
+    let content = store.watch(v1::WatchRequest { initial: true, ..keys.clone() }).await?;
+    let own = next(&mut content.into_inner()).await?.lineage;
+    let content = objects.watch_batches(maps.clone()).await?;
+    assert!(own != 0 && next(&mut content.into_inner()).await?.lineage == own);
+
+    for (lineage, expected) in [(own, None), (!own, Some(Code::OutOfRange))] {
+        let keys = v1::WatchRequest { after, lineage, ..keys.clone() };
+        assert_eq!(store.watch(keys).await.err().map(|status| status.code()), expected);
+        let maps = v1::WatchBatchesRequest { after, lineage, ..maps.clone() };
+        assert_eq!(objects.watch_batches(maps).await.err().map(|status| status.code()), expected);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_without_events_reaches_a_later_revision() -> Result<()> {
     let cluster = Cluster::up(1, 0)?;
     let channel = connect_when_ready(&cluster, 0).await?;

@@ -15,6 +15,7 @@ mod grants;
 mod gzip;
 mod history;
 mod join;
+mod lineage;
 mod listing;
 mod maintenance;
 mod messages;
@@ -121,7 +122,9 @@ pub fn router(options: &Options) -> anyhow::Result<Router> {
 /// The routes of `trireme.v1.Objects`. The API's own filters see every call.
 pub fn objects_router(api: Arc<Api>, options: &Options) -> Router {
     let transactions = transact::Service::new(api.clone(), options);
-    let objects = ObjectsServer::new(objects::Service { api: api.clone().router(), transactions });
+    let node = options.node.clone();
+    let objects =
+        ObjectsServer::new(objects::Service { api: api.clone().router(), node, transactions });
     // A transaction is also audited as a whole, and has one identity for its objects and its keys.
     let transact = Router::new()
         .route_service(transact::PATH, objects.clone())

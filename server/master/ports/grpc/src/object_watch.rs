@@ -9,9 +9,11 @@ use bytes::{Bytes, BytesMut};
 use futures::{Stream, TryStreamExt, stream};
 use http::Method;
 use prost::Message;
+use raft_node::Node;
 use serde::Deserialize;
 use tonic::{Request, Status};
 
+use crate::lineage;
 use crate::messages::MESSAGE_BYTES;
 use crate::object_call::object;
 use crate::rest_call::{RestCall, failure, invalid, parse};
@@ -40,17 +42,23 @@ pub(super) async fn events(
 /// The messages of `WatchBatches`.
 pub(super) async fn batches(
     api: &Router,
+    node: &Node,
     mut request: Request<v1::WatchBatchesRequest>,
 ) -> Result<impl Stream<Item = Result<v1::ObjectEventBatch, Status>> + use<>, Status> {
     let report_at = request.get_ref().report_at;
     request.extensions_mut().insert(api_rest::BatchedWatch { report_at });
     let (call, watch) = RestCall::of(request);
-    let v1::WatchBatchesRequest { target, label_selector, field_selector, after, .. } = watch;
+    let v1::WatchBatchesRequest { target, label_selector, field_selector, after, lineage, .. } =
+        watch;
     // REST gives 0 another meaning, and the first revision has no event.
     let resource_version = after.map(|after| after.max(1).to_string()).unwrap_or_default();
     let watch =
         v1::WatchObjectsRequest { target, resource_version, label_selector, field_selector };
-    Ok(stream::try_unfold(Events::open(api, call, watch).await?, Events::next_batch))
+    let events = Events::open(api, call, watch).await?;
+    lineage::check(node, lineage)?;
+    let lineage = lineage::id(node);
+    let batches = stream::try_unfold(events, Events::next_batch);
+    Ok(batches.map_ok(move |batch| v1::ObjectEventBatch { lineage, ..batch }))
 }
 
 /// The events of a watch's response, one a line.

@@ -1,12 +1,15 @@
 //! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same
 //! filters and handlers.
 
+use std::sync::Arc;
+
 use api_json::{RawJson, json};
 use api_proto::v1;
 use axum::Router;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use http::Method;
+use raft_node::Node;
 use serde::Deserialize;
 use tonic::{Request, Response, Status};
 
@@ -20,6 +23,7 @@ type Answer<T> = Result<Response<T>, Status>;
 pub(super) struct Service {
     /// The routes of the Kubernetes API.
     pub(super) api: Router,
+    pub(super) node: Arc<Node>,
     pub(super) transactions: transact::Service,
 }
 
@@ -103,7 +107,7 @@ impl v1::objects_server::Objects for Service {
         &self,
         request: Request<v1::WatchBatchesRequest>,
     ) -> Answer<Self::WatchBatchesStream> {
-        Ok(response_body::stream(object_watch::batches(&self.api, request).await?))
+        Ok(response_body::stream(object_watch::batches(&self.api, &self.node, request).await?))
     }
 
     async fn create(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {

@@ -10,6 +10,7 @@ use api_rest::access::{KeyVerb, WatchToken};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::{self, BoxStream};
+use raft_node::Node;
 use raft_state::store::{LEASE_MARGIN, LeaseTime, PastRead, ReadError, ReadLevel, Store};
 use raft_state::txn::OpResponses;
 use raft_state::{
@@ -27,7 +28,7 @@ use crate::rest_call::no_room;
 use crate::status::mark_not_applied;
 use crate::store_watch::{self, Watch};
 use crate::store_write::StoreWrite;
-use crate::{Options, account, audit, status, txn};
+use crate::{Options, account, audit, lineage, status, txn};
 
 /// The shortest and the longest time of a lease, as in etcd's API.
 const TTL_MIN_S: i64 = 2;
@@ -35,6 +36,7 @@ const TTL_MAX_S: i64 = 9_000_000_000;
 
 pub(super) struct Service {
     keyring: Arc<dyn Keyring>,
+    node: Arc<Node>,
     store: Arc<dyn Store>,
     registry_is_free: bool,
     budget: Arc<GrantBudget>,
@@ -43,6 +45,7 @@ pub(super) struct Service {
 impl Service {
     pub(super) fn new(options: &Options) -> Self {
         Self {
+            node: options.node.clone(),
             store: api_rest::quorum::fail_fast(options.node.clone()),
             keyring: options.source.keyring.clone(),
             registry_is_free: options.registry_is_free,
@@ -195,6 +198,7 @@ impl v1::store_server::Store for Service {
         let request = request.into_inner();
         let keys = range(request.keys)?;
         caller.check(KeyVerb::Read, &keys)?;
+        lineage::check(&self.node, request.lineage)?;
 
         let prefix = match &keys {
             KeyRange { start, end: RangeEnd::Last } if start == LOWEST_KEY => Bytes::new(),
@@ -215,7 +219,7 @@ impl v1::store_server::Store for Service {
                 let latest = self.read(&account, None, keys.clone(), 0, until).await?.0;
                 let after = latest.revision();
                 if request.initial {
-                    (after, store_watch::begin_with(latest, keys.clone()))
+                    (after, store_watch::begin_with(latest, keys.clone(), lineage::id(&self.node)))
                 } else {
                     (after, store_watch::begin_at(after))
                 }

@@ -33,11 +33,12 @@ pub(super) fn begin_at(after: Revision) -> BoxStream<'static, v1::WatchResponse>
 pub(super) fn begin_with(
     snapshot: Snapshot,
     keys: KeyRange,
+    lineage: u64,
 ) -> BoxStream<'static, v1::WatchResponse> {
     let keys = Some(keys);
     let listing = Listing { snapshot, keys, remaining: u64::MAX, keys_only: false, level: None };
     // The snapshot is dropped with the last message.
-    let next = |listing: Option<Listing>| async move {
+    let next = move |listing: Option<Listing>| async move {
         let mut listing = listing?;
         let v1::ListResponse { revision, entries, .. } = listing.next()?;
         let put = |entry| v1::Event { entry: Some(entry), ..Default::default() };
@@ -46,6 +47,7 @@ pub(super) fn begin_with(
             events: entries.into_iter().map(put).collect(),
             progress: if is_last { revision } else { 0 },
             initial: true,
+            lineage,
         };
         Some((message, (!is_last).then_some(listing)))
     };
@@ -145,7 +147,7 @@ impl Watch {
             let sent = self.event(event);
             bytes += prost::Message::encoded_len(&sent);
             if bytes > MESSAGE_BYTES && !events.is_empty() {
-                return v1::WatchResponse { events, progress: self.progress, initial: false };
+                return v1::WatchResponse { events, progress: self.progress, ..Default::default() };
             }
             self.last_end = event.transaction_end();
             events.push(sent);
@@ -154,7 +156,7 @@ impl Watch {
 
         self.unsent = VecDeque::new();
         self.progress = self.reached.unwrap_or(self.progress);
-        v1::WatchResponse { events, progress: self.progress, initial: false }
+        v1::WatchResponse { events, progress: self.progress, ..Default::default() }
     }
 
     fn event(&self, event: &Event) -> v1::Event {
