@@ -14,7 +14,14 @@ machine = partial(trireme.ref, "fleet.example.com/v1", "machines", "fleet")
 
 async def run(client: aio.Client, name: str, uid: str, lock: aio.Lock) -> None:
     claim = write.patch_object(machine(name, "status"), {"status": {"worker": HOST}})
-    if (await client.transact([lock.guard(), condition.object_uid(machine(name), uid)], [claim])).succeeded:
+    while True:
+        try:
+            result = await client.transact([lock.guard(), condition.object_uid(machine(name), uid)], [claim])
+            break
+        except trireme.WriteFailed as error:  # A policy or a webhook has refused this Machine. The others go on.
+            print(f"cannot claim {name}: {error.details()}", flush=True)
+            await asyncio.sleep(5)
+    if result.succeeded:
         print(f"runs {name}", flush=True)
         await asyncio.Future()  # The Machine's work goes here. It is cancelled when the lock is lost.
 
