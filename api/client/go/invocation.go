@@ -25,7 +25,7 @@ const (
 
 // A master may give these without recording them for the id, so they say nothing about another attempt.
 var inconclusive = []codes.Code{
-	codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented, codes.Internal, codes.ResourceExhausted,
+	codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented, codes.FailedPrecondition, codes.Internal, codes.ResourceExhausted,
 }
 
 // invocation is a call, and how far its attempts got.

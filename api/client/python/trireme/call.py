@@ -28,7 +28,14 @@ BYTE_SECONDS = 1e-6
 READS = {"Get", "List", "GetLease", "RenewLease", "History", "Discover", "Status", "ListRevocations", "Hash", "Transact"}
 WRITES = {"Txn", "GrantLease", "RevokeLease", "Create", "Update", "Patch", "Delete", "DeleteCollection"}
 # A master may give these without recording them for the id, so they say nothing about another attempt.
-INCONCLUSIVE = {Code.UNAUTHENTICATED, Code.PERMISSION_DENIED, Code.UNIMPLEMENTED, Code.INTERNAL, Code.RESOURCE_EXHAUSTED}
+INCONCLUSIVE = {
+    Code.UNAUTHENTICATED,
+    Code.PERMISSION_DENIED,
+    Code.UNIMPLEMENTED,
+    Code.FAILED_PRECONDITION,
+    Code.INTERNAL,
+    Code.RESOURCE_EXHAUSTED,
+}
 # gRPC reports a certificate that it rejects only in the text of its error.
 CERTIFICATE_FAILURES = ("CERTIFICATE_VERIFY_FAILED", "Hostname Verification Check failed", "is not in peer certificate")
 
