@@ -72,6 +72,9 @@ async fn messages_with_a_wrong_header_are_refused() {
 async fn the_release_before_is_refused_until_the_level_is_lowered() {
     let mut cluster = Cluster::start(1).await;
     cluster.settle().await;
+    // A member acts on a level a moment after its snapshots show it.
+    let is_raised = || cluster.running().all(|node| node.levels().cluster() == FEATURE_LEVEL);
+    wait_for("the highest level", || is_raised().then_some(())).await;
     let without_level = Header {
         protocol: PROTOCOL_VERSION,
         cluster: "test".to_owned(),
