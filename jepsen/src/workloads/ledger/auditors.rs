@@ -16,6 +16,8 @@ use super::{FINISH_LIMIT, RETRY_PAUSE, connect, invoke, is_too_old, until_over};
 use crate::common::history::End;
 use crate::round::Round;
 
+type Answer<'a, T> = BoxFuture<'a, Result<T, Error>>;
+
 /// The pause between lists.
 const LIST_PAUSE: Duration = Duration::from_millis(50);
 /// The pause between the waits for a mirror. Most of them open its stream again.
@@ -24,8 +26,8 @@ const WAIT_PAUSE: Duration = Duration::from_millis(500);
 /// One of the two mirrors.
 struct Half<K: Ord, V> {
     name: &'static str,
-    start: fn(&Client) -> BoxFuture<'_, Result<Mirror<K, V>, Error>>,
-    complete: fn(&Client, View<K, V>) -> BoxFuture<'_, Result<Balances, Error>>,
+    start: fn(&Client) -> Answer<'_, Mirror<K, V>>,
+    complete: fn(&Client, View<K, V>) -> Answer<'_, Balances>,
 }
 
 pub(super) async fn run(round: &Round) -> Result<()> {

@@ -249,8 +249,8 @@ async fn a_watch_without_events_reaches_a_later_revision() -> Result<()> {
     let cluster = Cluster::up(1, 0)?;
     let channel = connect_when_ready(&cluster, 0).await?;
     for is_awaited in [true, false] {
-        let after = Some(transact(&channel, transaction([put("/other")])).await?.revision);
-        let report_at = if is_awaited { after.unwrap_or_default() + 1 } else { 0 };
+        let revision = transact(&channel, transaction([put("/other")])).await?.revision;
+        let (after, report_at) = (Some(revision), if is_awaited { revision + 1 } else { 0 });
         let request =
             v1::WatchBatchesRequest { target: map("none"), after, report_at, ..Default::default() };
         let mut batches =
