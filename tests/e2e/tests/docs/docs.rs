@@ -17,6 +17,8 @@ use tests_e2e::ports::Ports;
 /// Pages that begin with `./x up`.
 const FROM_THE_START: &[&str] =
     &["README.md", "docs/start/local.md", "docs/operate/membership.md", "docs/operate/secrets.md"];
+/// Pages with programs in Python.
+const WITH_PYTHON: &[&str] = &["README.md", "docs/reference/client-libraries.md"];
 /// Pages whose commands need a cluster.
 const WITH_A_CLUSTER: &[&str] = &[
     "docs/operate/authentication.md",
@@ -315,6 +317,17 @@ fn every_command_block_is_run_by_a_test() {
                         |line: &&str| commands.iter().any(|command| line.starts_with(command));
                     let command = block.text.lines().find(is_command);
                     assert!(command.is_none(), "{at}: a command that no test runs: {command:?}");
+                }
+                // tests/e2e/clients/test_manual.py runs these.
+                "python" if WITH_PYTHON.contains(&page.as_str()) => {}
+                "go" | "python" if page == "docs/start/control-plane.md" => {
+                    let name = if block.language == "go" { "controller.go" } else { "worker.py" };
+                    let example = root().join("docs/examples/fleet").join(name);
+                    let example = std::fs::read_to_string(example).expect("the example");
+                    let mut rest = example.lines().map(str::trim);
+                    for line in block.text.lines().map(str::trim) {
+                        assert!(rest.any(|own| own == line), "{at}: {name} lacks `{line}`");
+                    }
                 }
                 other => {
                     panic!("{at}: a block is `sh`, `text`, `yaml`, `toml` or `json`, not {other:?}")

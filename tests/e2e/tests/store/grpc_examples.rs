@@ -234,6 +234,7 @@ fn python_library_sees_the_promises_of_the_protos_kept() -> Result<()> {
     };
     assert!(script("tests/e2e/clients/test_grpc.py").status()?.success());
     assert!(script("tests/e2e/clients/test_aio.py").status()?.success());
+    assert!(script("tests/e2e/clients/test_manual.py").status()?.success());
     let objects = script("api/client/python/examples/objects.py").output()?;
     let warnings = String::from_utf8(objects.stderr)?;
     assert_eq!(String::from_utf8(objects.stdout)?, "MODIFIED {'sky': 'blue'}\n", "{warnings}");
