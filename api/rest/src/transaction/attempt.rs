@@ -16,14 +16,17 @@ use raft_state::store::{ProposeError, Rejection};
 use raft_state::txn::{Compare, Op, OpResponse, Operand};
 use raft_state::{Command, Outcome, Refusal, RequestRecord, Revision, Snapshot};
 
+use super::call::Call;
+use super::condition::Condition;
+use super::failure::{Failure, Refused};
 use super::keys::KeyWrites;
 use super::note::{Effect, Note};
 use super::object_request::ObjectRequest;
 use super::object_write::{NotStaged, ObjectWrite};
-use super::{
-    BYTES_MAX, CONDITIONS_MAX, Call, Condition, Done, Failure, Refused, Transaction, WRITES_MAX,
-    Write, scope, too_many_parts,
+use super::parts::{
+    BYTES_MAX, CONDITIONS_MAX, Done, Transaction, WRITES_MAX, Write, too_many_parts,
 };
+use super::scope;
 use crate::admission::QuotaSum;
 use crate::request::request_id::{self, IdForms};
 use crate::storage::attribution::{api_server, author};

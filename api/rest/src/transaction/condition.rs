@@ -9,8 +9,9 @@ use raft_state::txn::{Compare, Operand, Relation};
 use raft_state::{Entry, KeyRange};
 use serde::Deserialize;
 
+use super::call::Call;
 use super::object_request::{ObjectRequest, Routed};
-use super::{Call, scope};
+use super::scope;
 use crate::Status;
 
 pub struct Condition {

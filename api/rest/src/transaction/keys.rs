@@ -4,7 +4,7 @@ use bytes::Bytes;
 use raft_state::txn::{Delete, Op};
 use raft_state::{KeyRange, RangeEnd, Snapshot};
 
-use super::Refused;
+use super::failure::Refused;
 use crate::{Status, StatusReason};
 
 /// The prefix of all objects.

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::request::Parts;
 use parking_lot::Mutex;
 
-use super::{AUDIT_KEY, Call};
+use super::call::{AUDIT_KEY, Call};
 use crate::access::filters;
 use crate::audit::record::Record;
 use crate::authorization::request_info::RequestInfo;

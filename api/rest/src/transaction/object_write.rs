@@ -12,7 +12,7 @@ use http::HeaderValue;
 use http::header::WARNING;
 use raft_state::{Action, Expect, Revision, Snapshot};
 
-use super::Call;
+use super::call::Call;
 use super::note::Effect;
 use super::object_request::{ObjectRequest, Routed};
 use crate::Status;

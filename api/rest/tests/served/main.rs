@@ -1,7 +1,6 @@
 //! The router over the solo store: what clients get, status by status and header by header.
 
 mod access;
-mod addresses;
 mod bootstrap;
 mod contention;
 mod custom_resources;

@@ -1,5 +1,6 @@
 //! Access control: authentication, authorization, audit and flow control.
 
+mod addresses;
 mod admission_settings;
 pub mod audit;
 mod authentication;

@@ -8,27 +8,23 @@ mod audit;
 mod backup;
 mod cluster;
 mod deadline;
-mod discovery;
 mod failover;
 mod grant_budget;
 mod grants;
 mod gzip;
-mod history;
 mod join;
 mod lineage;
-mod listing;
 mod maintenance;
 mod messages;
 mod object_call;
-mod object_watch;
 mod objects;
+mod options;
 mod request_body;
 mod response_body;
 mod rest_call;
 mod revocations;
 mod status;
 mod store;
-mod store_watch;
 mod store_write;
 mod target;
 mod transact;
@@ -37,7 +33,7 @@ mod txn;
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use api_memory::{Account, STREAM_BYTES};
+use api_memory::STREAM_BYTES;
 use api_proto::v1;
 use api_proto::v1::cluster_server::ClusterServer;
 use api_proto::v1::maintenance_server::MaintenanceServer;
@@ -49,35 +45,21 @@ use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
-use raft_node::Node;
 use tonic::Status;
 use tonic::metadata::MetadataMap;
 use tonic::server::NamedService;
 use tonic_health::pb::health_server::HealthServer;
-use trireme_backup::BackupSource;
 
 use crate::grants::{Caller, Grants};
+use crate::request_body::account;
 
 pub use audit::mark_audited;
 pub use grant_budget::GrantBudget;
 pub use join::JoinCredentials;
+pub use options::Options;
 
 /// What a joining master calls before it has a certificate: joining checks its token.
 const FOR_JOINERS: [&str; 2] = ["/trireme.v1.Cluster/Authority", "/trireme.v1.Cluster/Join"];
-
-/// What the services need.
-#[derive(Clone)]
-pub struct Options {
-    pub node: Arc<Node>,
-    /// Whether keys below `/registry/` may be written: only where no Kubernetes API owns them.
-    pub registry_is_free: bool,
-    /// Makes backups.
-    pub source: BackupSource,
-    /// What joining masters get.
-    pub credentials: Arc<JoinCredentials>,
-    /// Shared by all calls that write keys.
-    pub grant_budget: Arc<GrantBudget>,
-}
 
 /// The routes of all services, without a fallback: other paths belong to the Kubernetes API.
 ///
@@ -141,11 +123,6 @@ where
     S::Future: Send + 'static,
 {
     router.route_service(&format!("/{}/{{*method}}", S::NAME), service)
-}
-
-/// The account of a call's connection.
-fn account(call: &http::Extensions) -> Account {
-    call.get().cloned().expect("the server adds it to each request")
 }
 
 /// Charges a call that can stay open forever to its connection's account.

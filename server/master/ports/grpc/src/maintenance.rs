@@ -12,8 +12,9 @@ use tonic::{Request, Response, Status};
 use trireme_backup::BackupSource;
 
 use crate::deadline::deadline;
+use crate::request_body::account;
 use crate::rest_call::no_room;
-use crate::{account, audit, backup, join, response_body, status};
+use crate::{audit, backup, join, response_body, status};
 
 pub(super) struct Service {
     node: Arc<Node>,

@@ -32,6 +32,11 @@ pub(super) const SMALL_BYTES_MAX: usize = 16 << 10;
 /// How long such a message may take: as long as the handshake before it.
 const SMALL_TIME_LIMIT: Duration = Duration::from_secs(10);
 
+/// The account of a call's connection.
+pub(super) fn account(call: &http::Extensions) -> Account {
+    call.get().cloned().expect("the server adds it to each request")
+}
+
 /// Reads the message of a call once its sender is known, against the sender's allowance.
 pub(super) async fn read_authenticated(
     State(api): State<Arc<api_rest::Api>>,

@@ -24,10 +24,11 @@ use crate::deadline::deadline;
 use crate::grant_budget::GrantBudget;
 use crate::grants::{Caller, Grants};
 use crate::object_call::{ObjectCall, object_of};
+use crate::options::Options;
 use crate::rest_call::{RestCall, failure, invalid, refusal};
 use crate::status::mark_not_applied;
 use crate::target::{self, Namespace};
-use crate::{Options, audit, txn};
+use crate::{audit, txn};
 
 pub(super) const PATH: &str = "/trireme.v1.Objects/Transact";
 

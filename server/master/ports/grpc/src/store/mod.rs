@@ -1,5 +1,8 @@
 //! `trireme.v1.Store`: reads, watches, transactions and leases.
 
+mod listing;
+mod watch;
+
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -18,17 +21,19 @@ use raft_state::{
 };
 use tonic::{Request, Response, Status};
 
+use self::listing::{Level, Listing};
+use self::watch::Watch;
 use crate::deadline::deadline;
 use crate::grant_budget::{self, GrantBudget};
 use crate::grants::{Caller, REGISTRY};
-use crate::listing::{Level, Listing};
 use crate::messages::{LOWEST_KEY, entry, range};
+use crate::options::Options;
+use crate::request_body::account;
 use crate::response_body::{self, paced};
 use crate::rest_call::no_room;
 use crate::status::mark_not_applied;
-use crate::store_watch::{self, Watch};
 use crate::store_write::StoreWrite;
-use crate::{Options, account, audit, lineage, status, txn};
+use crate::{audit, lineage, status, txn};
 
 /// The shortest and the longest time of a lease, as in etcd's API.
 const TTL_MIN_S: i64 = 2;
@@ -214,14 +219,14 @@ impl v1::store_server::Store for Service {
             Some(_) if request.initial => {
                 return Err(Status::invalid_argument("a watch takes after or initial, not both"));
             }
-            Some(after) => (after, store_watch::begin_at(after)),
+            Some(after) => (after, watch::begin_at(after)),
             None => {
                 let latest = self.read(&account, None, keys.clone(), 0, until).await?.0;
                 let after = latest.revision();
                 if request.initial {
-                    (after, store_watch::begin_with(latest, keys.clone(), lineage::id(&self.node)))
+                    (after, watch::begin_with(latest, keys.clone(), lineage::id(&self.node)))
                 } else {
-                    (after, store_watch::begin_at(after))
+                    (after, watch::begin_at(after))
                 }
             }
         };

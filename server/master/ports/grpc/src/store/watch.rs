@@ -12,8 +12,8 @@ use raft_state::store::{Cursor, ReadLevel, Store};
 use raft_state::{Event, KeyRange, Revision, Snapshot};
 use tonic::Status;
 
+use super::listing::Listing;
 use crate::grants::Caller;
-use crate::listing::Listing;
 use crate::messages::{MESSAGE_BYTES, entry};
 use crate::status;
 

@@ -1,6 +1,10 @@
 //! `trireme.v1.Objects`: each call is a request to the Kubernetes API, and so passes the same
 //! filters and handlers.
 
+mod discovery;
+mod history;
+mod watch;
+
 use std::sync::Arc;
 
 use api_json::{RawJson, json};
@@ -16,7 +20,7 @@ use tonic::{Request, Response, Status};
 use crate::object_call::{ObjectCall, object, object_of};
 use crate::rest_call::{RestCall, invalid, parse, path, read};
 use crate::target::{self, Namespace};
-use crate::{discovery, history, object_watch, response_body, status, transact};
+use crate::{response_body, status, transact};
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -100,14 +104,14 @@ impl v1::objects_server::Objects for Service {
     }
 
     async fn watch(&self, request: Request<v1::WatchObjectsRequest>) -> Answer<Self::WatchStream> {
-        Ok(response_body::stream(object_watch::events(&self.api, request).await?))
+        Ok(response_body::stream(watch::events(&self.api, request).await?))
     }
 
     async fn watch_batches(
         &self,
         request: Request<v1::WatchBatchesRequest>,
     ) -> Answer<Self::WatchBatchesStream> {
-        Ok(response_body::stream(object_watch::batches(&self.api, &self.node, request).await?))
+        Ok(response_body::stream(watch::batches(&self.api, &self.node, request).await?))
     }
 
     async fn create(&self, request: Request<v1::WriteObjectRequest>) -> Answer<v1::Object> {
