@@ -246,11 +246,12 @@ class Mirrors(Scenario):
         for kind, master, driver in self.scripted_mirrors():
             master.send(message(kind, 5, 4, initial=True, a=1), "INTERNAL InternalError")
             self.assertEqual([driver.receive(), driver("changes")], ["ok", "a:->1"])
-            for _ in range(4):
-                self.assertEqual(master.next_request().after, 5)
-                master.send("UNIMPLEMENTED")
             self.assertEqual(master.next_request().after, 5)
-            master.send(message(kind, 6, 6, a=2))
+            old_answer = message(kind, 5) if kind == "keys" else "UNIMPLEMENTED"
+            for step in ("OUT_OF_RANGE", *[old_answer] * 4):
+                master.send(step)
+                self.assertFalse(master.next_request().HasField("after"))
+            master.send(message(kind, 6, 6, initial=True, a=2))
             self.assertEqual(driver("changes"), "a:1>2")
 
     def test_a_mirror_leaves_an_old_master_or_fails_clearly(self) -> None:

@@ -161,7 +161,11 @@ impl<K: Ord + Clone, V: Clone + PartialEq> Changes<K, V> {
         loop {
             let is_first = self.reported.is_none();
             let last = self.reported.clone().unwrap_or_else(View::empty);
-            let view = self.mirror.first_view(|view| view.revision > last.revision).await?;
+            // The content of another lineage can have any revision.
+            let is_new = |view: &View<K, V>| {
+                view.revision != last.revision || !view.items.ptr_eq(&last.items)
+            };
+            let view = self.mirror.first_view(is_new).await?;
 
             let changes = view.changes_since(&last);
             self.reported = Some(view.clone());
