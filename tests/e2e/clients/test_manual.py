@@ -26,7 +26,7 @@ class Manual(unittest.TestCase):
     def test_the_readme(self):
         (block,) = blocks("README.md")
         with contextlib.redirect_stdout(io.StringIO()) as printed:
-            exec(block, {"trireme": trireme})  # noqa: S102
+            exec(block, {})  # noqa: S102
         self.assertEqual(printed.getvalue(), "True\n")
         self.assertEqual(self.client.get_object(config_map("job-1"))["metadata"]["name"], "job-1")
         self.assertEqual(self.client.get("/jobs/last").value, b"job-1")
