@@ -5,6 +5,7 @@ use raft_state::txn::{Delete, Op};
 use raft_state::{KeyRange, RangeEnd, Snapshot};
 
 use super::failure::Refused;
+use super::parts::BYTES_MAX;
 use crate::{Status, StatusReason};
 
 /// The prefix of all objects.
@@ -23,17 +24,23 @@ impl KeyWrites {
             let message = "keys below /registry/ must be written as objects";
             return Err(Status::not_authorized(message.to_owned()));
         }
+        let next_key = Bytes::from([&keys.start, &b"\0"[..]].concat());
         for (earlier, other) in std::mem::take(&mut self.0) {
             match (other, &op) {
                 (Op::Put(put), _) if keys.contains(&put.key) => {}
                 (Op::Delete(delete), Op::Put(put)) if delete.keys.contains(&put.key) => {
                     let part = |keys| (earlier, Op::Delete(Delete { keys, want_previous: false }));
-                    self.0.extend(around(delete.keys, &put.key).into_iter().map(part));
+                    self.0.extend(around(delete.keys, &put.key, &next_key).into_iter().map(part));
                 }
                 (other, _) => self.0.push((earlier, other)),
             }
         }
         self.0.push((index, op));
+
+        // Each deletion that a put splits repeats the put's key in the log.
+        if self.0.iter().map(|(_, op)| key_bytes(op)).sum::<usize>() > BYTES_MAX {
+            return Err(Status::too_large(BYTES_MAX));
+        }
         Ok(())
     }
 
@@ -66,13 +73,18 @@ impl KeyWrites {
 }
 
 /// The parts of a range before and after one of its keys.
-fn around(keys: KeyRange, key: &Bytes) -> Vec<KeyRange> {
+fn around(keys: KeyRange, key: &Bytes, next_key: &Bytes) -> Vec<KeyRange> {
     if keys.is_single() {
         return Vec::new();
     }
     let before = KeyRange { start: keys.start, end: RangeEnd::Before(key.clone()) };
-    let after = KeyRange { start: [key, &b"\0"[..]].concat().into(), end: keys.end };
+    let after = KeyRange { start: next_key.clone(), end: keys.end };
     [before, after].into_iter().filter(|part| part.contains(&part.start)).collect()
+}
+
+fn key_bytes(op: &Op) -> usize {
+    let KeyRange { start, end } = keys_of(op);
+    start.len() + if let RangeEnd::Before(end) = end { end.len() } else { 0 }
 }
 
 fn keys_of(op: &Op) -> KeyRange {
@@ -80,5 +92,26 @@ fn keys_of(op: &Op) -> KeyRange {
         Op::Put(put) => KeyRange::one(put.key.clone()),
         Op::Delete(delete) => delete.keys.clone(),
         Op::Range(_) | Op::Txn(_) => KeyRange::ALL,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft_state::txn::Put;
+
+    use super::*;
+
+    #[test]
+    fn split_deletions_stay_within_the_size_of_a_transaction() {
+        for (deletions, fits) in [(1, true), (99, false)] {
+            let mut writes = KeyWrites::default();
+            for index in 0..deletions {
+                let delete = Delete { keys: KeyRange::prefix("/a/".into()), want_previous: false };
+                writes.push(index, Op::Delete(delete)).unwrap();
+            }
+            let key = format!("/a/{}", "k".repeat(100_000)).into();
+            let put = Put { key, value: None, lease: None, want_previous: false };
+            assert_eq!(writes.push(deletions, Op::Put(put)).is_ok(), fits);
+        }
     }
 }
