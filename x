@@ -669,11 +669,21 @@ cmd_bench() {
 bench_figures() {
   has go || die "these benchmarks need Go 1.26 or newer"
   CGO_ENABLED=0 go -C tests/bench/go build -buildvcs=false -o "$here/target/bench/" .
-  case ${*: -1} in -h | -help | --help) exec target/bench/bench "$@" ;; esac
+  case ${*: -1} in -h | -help | --help | -list) exec target/bench/bench "$@" ;; esac
   CGO_ENABLED=0 go -C tests/bench/go/workload build -buildvcs=false -o "$here/target/bench/" .
-  export_tools --peers etcd
+  export_tools --peers etcd etcdctl etcdutl
   prepare_reference kube-{apiserver,controller-manager,scheduler}
+  [ "${1:-}" = soak ] || choose_library_drivers
   exec target/bench/bench "$@"
+}
+
+# What the shapes of the libraries for Rust and Python run, unless the variables name it.
+choose_library_drivers() {
+  [ -n "${TRIREME_BENCH_RUST:-}" ] || compile "${product[@]}" -p tests-bench
+  [ -n "${TRIREME_BENCH_PYTHON:-}" ] || python3 -m pip install --quiet --no-deps --upgrade --target=target/bench/python api/client/python >&2
+  TRIREME_BENCH_RUST=$(realpath "${TRIREME_BENCH_RUST:-$target/release/tests-bench}")
+  TRIREME_BENCH_PYTHON=$(realpath "${TRIREME_BENCH_PYTHON:-target/bench/python}")
+  export TRIREME_BENCH_RUST TRIREME_BENCH_PYTHON
 }
 
 cmd_rig() {

@@ -22,22 +22,31 @@ func failover() {
 func timeFailover(system string, fault func(*process)) float64 {
 	// Trireme's timeouts follow the round trips and syncs that it has measured.
 	const warmUp = 3 * time.Second
-	c := startStore(system)
+	c := newCluster(0)
 	defer c.destroy()
-	clients := connect(3, storeAddress)
-	openLoop(100, func(number int) error { return clients[number%3].put("key", 1) }, func() { time.Sleep(warmUp) })
+	if system == ours {
+		c.startTrireme(3, "--store-only")
+	} else {
+		c.startEtcd(3)
+	}
+	var clients [3]*storeClient
+	for m := range clients {
+		clients[m] = dialStore(storeAddress(m))
+		defer clients[m].close()
+	}
+	openLoop(arrivals{perSecond: 100}, func(number int) error { return clients[number%3].put("key", 1) }, func() { time.Sleep(warmUp) })
 	leader, term := c.leadership()
 	survivor := clients[(leader+1)%3]
 	begun := time.Now()
 	fault(c.members[leader])
 	awaitWrite(survivor)
 	took := millisecondsSince(begun)
-	expect(must(survivor.status()).term > term, "%s: the old leader acknowledged the write", system)
+	expect(must(survivor.status()).RaftTerm > term, "%s: the old leader acknowledged the write", system)
 	return took
 }
 
 // awaitWrite starts a put every few milliseconds until one succeeds, so that a put that the old leader swallowed does not count.
-func awaitWrite(member *client) {
+func awaitWrite(member *storeClient) {
 	written := make(chan struct{}, 1)
 	ticks := time.Tick(5 * time.Millisecond)
 	timeout := time.After(requestTimeout)

@@ -15,7 +15,6 @@ import (
 const (
 	// About a pod of a real cluster.
 	largeValueBytes = 4000
-	keysPerTxn      = 100
 	writesPerSecond = 200
 	memoryGrowthMax = 1.25
 )
@@ -35,13 +34,14 @@ func large() {
 	s.results = newTable("%g GB on %s", *gigabytes, map[int]string{1: "one master", 3: "three masters"}[*masters])
 	// The default budget leaves room for a second copy of the store, which one machine does not have for this size.
 	s.startTrireme(*masters, "--store-only", fmt.Sprintf("--memory-budget=%.0f", *gigabytes*1.1e9+(64*mebibyte)))
-	leader := adminClient(storeAddress(s.leader()))
+	leader := dialStore(storeAddress(s.leader()))
+	defer leader.close()
 	inParallel(4, s.txns, func(txn int) {
 		keys := numbered(keysPerTxn, fmt.Sprintf("large/%06d/%%d", txn))
 		await("the store to take more keys", func() error { return leader.putAll(keys, largeValueBytes) })
 	})
 	log.Print("the store is filled")
-	s.measure("writes alone", 0, func() { time.Sleep(loadDuration()) })
+	s.measure("writes alone", 0, func() { time.Sleep(cmp.Or(*duration, 20*time.Second)) })
 	s.baseMiB = s.members[0].residentMiB()
 	for _, p := range s.members {
 		s.baseMiB = min(s.baseMiB, p.residentMiB())
@@ -89,11 +89,12 @@ func (s *largeStore) replaceFollower() {
 // measure writes to the member after the leader during an operation, which must leave that member running.
 func (s *largeStore) measure(row string, electionsMax uint64, operation func()) {
 	leader, before := s.leadership()
-	writer := adminClient(storeAddress((leader + 1) % *masters))
+	writer := dialStore(storeAddress((leader + 1) % *masters))
+	defer writer.close()
 	for _, p := range s.members {
 		p.resetPeak()
 	}
-	writes := openLoop(writesPerSecond, func(int) error {
+	writes := openLoop(arrivals{perSecond: writesPerSecond}, func(int) error {
 		return writer.put(fmt.Sprintf("large/%06d/%d", rand.IntN(s.txns), rand.IntN(keysPerTxn)), largeValueBytes)
 	}, operation)
 	_, after := s.leadership()

@@ -11,16 +11,21 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"syscall"
 	"time"
 )
 
 var (
-	runs      = flag.Int("runs", 3, "runs of api, store, cost, failover and reconnect")
-	duration  = flag.Duration("duration", 0, "length of each load (default 20s; production 10m; soak 2h)")
+	runs      = flag.Int("runs", 3, "runs of shapes, failover and reconnect")
+	duration  = flag.Duration("duration", 0, "length of each load (default: shapes 500ms, large 20s, production 10m, soak 2h)")
 	alone     = flag.Bool("alone", false, "skip Kubernetes and etcd")
-	earlier   = flag.String("earlier", "", "cost: absolute paths of earlier binaries, separated by ':'; their directories name the columns")
+	rows      = flag.String("rows", "", "shapes: only the rows that match this regular expression, such as '^links' or 'x64$'")
+	list      = flag.Bool("list", false, "shapes: print the names of the rows, and run nothing")
+	size      = flag.Float64("size", 1, "shapes: factor for the numbers of keys, objects, watches and waiters")
+	threads   = flag.Bool("threads", false, "shapes: also print Trireme's CPU time and context switches by thread")
+	earlier   = flag.String("earlier", "", "shapes: an earlier binary of Trireme, in place of Kubernetes and etcd")
 	gigabytes = flag.Float64("gigabytes", 5, "large: size of the keys and values")
 	masters   = flag.Int("masters", 3, "large: 1 or 3")
 	nodes     = flag.Int("nodes", 5000, "reconnect: number of nodes")
@@ -33,9 +38,7 @@ type part struct {
 
 // The last part runs only when it is named.
 var parts = []part{
-	{"api", "creates and gets of pods, beside kube-apiserver", api},
-	{"store", "puts and gets, beside etcd", store},
-	{"cost", "CPU time and context switches of a request, beside earlier releases", cost},
+	{"shapes", "CPU time, rate and latency of many shapes of work, beside etcd and kube-apiserver", shapes},
 	{"failover", "the next write after a leader is killed or goes silent, beside etcd", failover},
 	{"production", "CPU time and memory under a production-like load, beside Kubernetes", production},
 	{"large", "start, backup, a new member and failover of a large store must cause no election, and need little memory", large},
@@ -83,8 +86,15 @@ func parseArguments() (selected []part) {
 		}
 		selected = append(selected, parts[index])
 	}
-	if *runs < 1 || *nodes < 1 || *duration < 0 || !(*gigabytes > 0) {
-		log.Fatal("-runs, -nodes, -duration and -gigabytes must be positive")
+	if *runs < 1 || *nodes < 1 || *duration < 0 || !(*gigabytes > 0) || !(*size > 0) {
+		log.Fatal("-runs, -nodes, -duration, -gigabytes and -size must be positive")
+	}
+	if *earlier != "" {
+		if *alone {
+			log.Fatal("-alone and -earlier exclude each other")
+		}
+		// The servers run in another directory.
+		*earlier = must(filepath.Abs(*earlier))
 	}
 	if *masters != 1 && *masters != 3 {
 		log.Fatal("-masters must be 1 or 3")
@@ -134,6 +144,9 @@ func must[T any](value T, err error) T {
 	check(err)
 	return value
 }
+
+// errorOf drops a result.
+func errorOf[T any](_ T, err error) error { return err }
 
 // await retries an attempt until it succeeds. The limit leaves time to copy the largest store to a slow disk.
 func await(what string, attempt func() error) {

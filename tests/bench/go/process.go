@@ -5,10 +5,13 @@ import (
 	"log"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 const mebibyte = 1 << 20
@@ -20,13 +23,17 @@ type process struct {
 	ended    chan struct{}
 }
 
-// run waits for a command, and returns its peak memory.
-func run(program string, arguments ...string) (peakMiB float64) {
+// tryRun waits for a command, and returns its peak memory.
+func tryRun(program string, arguments ...string) (peakMiB float64, err error) {
 	command := exec.Command(program, arguments...)
 	if output, err := command.CombinedOutput(); err != nil {
-		log.Fatalf("%s: %v: %s", program, err, output)
+		return 0, fmt.Errorf("%s: %w: %s", program, err, output)
 	}
-	return float64(command.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) / 1024
+	return float64(command.ProcessState.SysUsage().(*syscall.Rusage).Maxrss) / 1024, nil
+}
+
+func run(program string, arguments ...string) (peakMiB float64) {
+	return must(tryRun(program, arguments...))
 }
 
 func spawn(program string, arguments ...string) *process {
@@ -76,9 +83,44 @@ func (p *process) memoryMiB(line string) float64 {
 // resetPeak sets the peak to the current resident memory.
 func (p *process) resetPeak() { check(os.WriteFile(p.procFile("clear_refs"), []byte("5"), 0)) }
 
-// cpuSeconds is the user and system time, which /proc gives in hundredths of a second.
+// cpuSeconds is the user and system time, or 0 after a kill. The process's clock has nanoseconds, and /proc only hundredths.
 func (p *process) cpuSeconds() float64 {
-	_, rest, _ := strings.Cut(string(must(os.ReadFile(p.procFile("stat")))), ") ")
-	fields := strings.Fields(rest)
-	return float64(must(strconv.Atoi(fields[11]))+must(strconv.Atoi(fields[12]))) / 100
+	if p.isKilled.Load() {
+		return 0
+	}
+	// The id that clock_getcpuclockid(3) makes.
+	clock := int32(^p.command.Process.Pid<<3 | 2)
+	var used unix.Timespec
+	check(unix.ClockGettime(clock, &used))
+	return float64(used.Nano()) / 1e9
+}
+
+// rusageSeconds is the CPU time of this program, or of all its children that have ended.
+func rusageSeconds(who int) float64 {
+	var usage unix.Rusage
+	check(unix.Getrusage(who, &usage))
+	return float64(usage.Utime.Nano()+usage.Stime.Nano()) / 1e9
+}
+
+type thread struct {
+	// Without the number that ends it.
+	name                 string
+	cpuSeconds, switches float64
+}
+
+// threads returns those that exist, by their directory in /proc.
+func (p *process) threads() map[string]thread {
+	all := map[string]thread{}
+	for _, directory := range must(filepath.Glob(p.procFile("task/*"))) {
+		name, nameErr := os.ReadFile(directory + "/comm")
+		counts, countsErr := os.ReadFile(directory + "/schedstat")
+		if nameErr != nil || countsErr != nil {
+			// The thread has ended.
+			continue
+		}
+		var ranNs, waitedNs, switches float64
+		must(fmt.Sscan(string(counts), &ranNs, &waitedNs, &switches))
+		all[directory] = thread{strings.TrimRight(string(name), "\n0123456789"), ranNs / 1e9, switches}
+	}
+	return all
 }

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -19,7 +18,6 @@ import (
 
 const (
 	nodeLeases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-	configMaps = "/api/v1/namespaces/default/configmaps"
 	// A quiet watch learns the revision from a bookmark once a minute, and each node renews its Lease six times in between.
 	renewalsMissed = 6
 	// probeVariable has the token of the other client, which is a process of its own so that the nodes' goroutines do not delay it.
@@ -33,12 +31,13 @@ func reconnect() {
 	defer c.destroy()
 	c.startTrireme(3, "--node-monitor-grace-period=24h")
 	admin := adminClient(apiAddress(c.leader()))
-	token := addProbeAccount(admin)
+	token := admin.addEditor("default", "edit")
+	inParallel(workers, probeObjects, func(n int) { admin.create(configMaps, `{"metadata":{"name":"c%d"}}`, n) })
 	inParallel(workers, *nodes, func(n int) {
 		admin.create("/api/v1/nodes", `{"metadata":{"name":"n%d"},"spec":{"podCIDR":"10.%d.%d.0/24"},
 			"status":{"conditions":[{"type":"Ready","status":"True"}]}}`, n, 128+n/256, n%256)
 		admin.create(nodeLeases, `{"metadata":{"name":"n%d"}}`, n)
-		admin.create(pods, podFormat, n, fmt.Sprint("n", n))
+		check(admin.send(http.MethodPost, pods, pod(fmt.Sprint("p", n), fmt.Sprint("n", n), n)))
 	})
 	await("the nodes to lose their taints", func() error {
 		if strings.Contains(admin.read("/api/v1/nodes"), "node.kubernetes.io/not-ready") {
@@ -48,13 +47,10 @@ func reconnect() {
 	})
 	results := newTable("%d nodes reconnect at once", *nodes)
 	for run := range *runs {
-		var list struct {
-			Metadata struct{ ResourceVersion string }
-		}
-		check(json.Unmarshal([]byte(admin.read("/api/v1/services")), &list))
+		revision := admin.revision("/api/v1/services")
 		inParallel(workers, renewalsMissed**nodes, func(n int) { check(renewLease(admin, n%*nodes)) })
 		admin.create("/api/v1/namespaces/default/services", `{"metadata":{"name":"missed%d"},"spec":{"ports":[{"port":80}]}}`, run)
-		measureReconnect(c, results, token, list.Metadata.ResourceVersion)
+		measureReconnect(c, results, token, revision)
 	}
 	fmt.Println(results)
 }
@@ -122,20 +118,6 @@ func resumeNode(ctx context.Context, c *client, node int, revision string) {
 	})
 }
 
-// addProbeAccount returns the token of a ServiceAccount, which flow control does not exempt.
-func addProbeAccount(admin *client) string {
-	const account = "/api/v1/namespaces/default/serviceaccounts/default"
-	admin.awaitPath(account)
-	admin.create("/apis/rbac.authorization.k8s.io/v1/namespaces/default/rolebindings", `{"metadata":{"name":"probe"},
-		"roleRef":{"kind":"ClusterRole","name":"edit"},"subjects":[{"kind":"ServiceAccount","name":"default"}]}`)
-	inParallel(workers, probeObjects, func(n int) { admin.create(configMaps, `{"metadata":{"name":"c%d"}}`, n) })
-	response := must(admin.open(context.Background(), http.MethodPost, account+"/token", "{}"))
-	defer response.Close()
-	var issued struct{ Status struct{ Token string } }
-	check(json.NewDecoder(response).Decode(&issued))
-	return issued.Status.Token
-}
-
 func startProbe(token string) (stop func() (p99 float64)) {
 	command := exec.Command(must(os.Executable()))
 	command.Env = append(os.Environ(), probeVariable+"="+token)
@@ -154,14 +136,14 @@ func startProbe(token string) (stop func() (p99 float64)) {
 
 // probe reads and writes through all masters until its input ends, and prints its p99.
 func probe(token string) {
-	clients := connect(3, apiAddress)
-	for _, c := range clients {
-		c.transport.TLSClientConfig.Certificates = nil
-		c.token = token
-		c.awaitPath(configMaps)
+	const connections = 3 * connectionsPerMember
+	var clients [connections]*client
+	for n := range clients {
+		clients[n] = tokenClient(apiAddress(n%3), token)
+		clients[n].awaitPath(configMaps)
 	}
 	fmt.Println("ready")
-	requests := openLoop(50, func(n int) error {
+	requests := openLoop(arrivals{perSecond: 50}, func(n int) error {
 		path := fmt.Sprint(configMaps, "/c", n%probeObjects)
 		if n%2 == 0 {
 			return clients[n%connections].send(http.MethodGet, path, "")

@@ -20,7 +20,6 @@ const (
 	// One every six seconds in two hours. The longest sawtooth, that of the log, takes less than a third of them.
 	churnRounds = 1200
 	soakNodes   = 2
-	definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 )
 
 // A gauge is flat if its peak in the last third of the soak exceeds that in the middle third by at most its tolerance.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"log"
 	"math"
@@ -14,6 +15,7 @@ type table struct {
 	title         string
 	rows, columns []string
 	cells         map[[2]string][]float64
+	hidesRanges   bool
 }
 
 func newTable(format string, arguments ...any) *table {
@@ -22,6 +24,10 @@ func newTable(format string, arguments ...any) *table {
 
 func (t *table) add(row, column string, value float64) {
 	log.Printf("%s: %s: %s", column, row, rounded(value))
+	t.addQuietly(row, column, value)
+}
+
+func (t *table) addQuietly(row, column string, value float64) {
 	if !slices.Contains(t.rows, row) {
 		t.rows = append(t.rows, row)
 	}
@@ -40,6 +46,16 @@ func (t *table) addRatios(other string) {
 	}
 }
 
+// median is NaN for an empty cell.
+func (t *table) median(row, column string) float64 {
+	return quantile(t.cells[[2]string{row, column}], 0.5)
+}
+
+// sortBy orders the rows by a column, the empty cells first and then the lowest.
+func (t *table) sortBy(column string) {
+	slices.SortStableFunc(t.rows, func(a, b string) int { return cmp.Compare(t.median(a, column), t.median(b, column)) })
+}
+
 func (t *table) String() string {
 	text := fmt.Sprintf("| %s | %s |\n|%s\n", t.title, strings.Join(t.columns, " | "), strings.Repeat(" --- |", 1+len(t.columns)))
 	for _, row := range t.rows {
@@ -47,9 +63,9 @@ func (t *table) String() string {
 		for _, column := range t.columns {
 			values := t.cells[[2]string{row, column}]
 			if len(values) > 0 {
-				text += " " + rounded(quantile(values, 0.5))
+				text += " " + rounded(t.median(row, column))
 			}
-			if len(values) > 1 {
+			if len(values) > 1 && !t.hidesRanges {
 				text += fmt.Sprintf(" (%s–%s)", rounded(slices.Min(values)), rounded(slices.Max(values)))
 			}
 			text += " |"

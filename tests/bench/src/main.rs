@@ -5,6 +5,7 @@ mod api;
 mod cluster;
 mod crash;
 mod failover;
+mod library_driver;
 mod peers;
 mod programs;
 mod rolling;
@@ -34,16 +35,17 @@ enum Benchmark {
     /// Roll a Deployment while leaders are killed: surge and unavailability are within bounds at
     /// every revision.
     Rolling(rolling::Args),
-    /// Creates, gets, lists, memory and time to bound, compared with kube-apiserver on etcd.
+    /// Start, memory, the stages of a create and time to bound, compared with kube-apiserver on
+    /// etcd.
     Api(api::Args),
     /// The instructions of each stage of a create, counted by callgrind and held to the recorded
     /// ones.
     Instructions(api::instructions::Args),
-    /// The history of objects: a write with and without it, bytes for each version, reads of a
-    /// large one.
+    /// What the history of objects costs a write and the disk.
     History(api::history::Args),
-    /// The CPU time of ten writes in a transaction, beside that of ten calls.
-    Transactions(api::transactions::Args),
+    /// Runs the Rust library's rows for `./x bench figures shapes`.
+    #[command(hide = true)]
+    LibraryDriver,
     /// Does nothing: a release needs no linker script.
     #[command(hide = true)]
     CodeOrder {
@@ -56,9 +58,6 @@ enum Benchmark {
     Schedule(cluster::schedule::Args),
     /// A million keys, 100,000 watches, 100,000 leases: how large the store may be.
     Scale(scale::Args),
-    /// The store through etcd's API: puts, gets, watches, leases, a mixed load; compared with
-    /// another build.
-    Store(store::Args),
 }
 
 fn main() -> anyhow::Result<()> {
@@ -79,7 +78,7 @@ async fn run(benchmark: Benchmark) -> anyhow::Result<()> {
         Benchmark::Rolling(args) => rolling::run(args).await,
         Benchmark::Instructions(args) => api::instructions::run(args).await,
         Benchmark::History(args) => api::history::run(args).await,
-        Benchmark::Transactions(args) => api::transactions::run(args).await,
+        Benchmark::LibraryDriver => library_driver::run().await,
         Benchmark::CodeOrder { .. } => {
             println!("code-order has nothing to do: releases are linked without a linker script");
             Ok(())
@@ -87,7 +86,6 @@ async fn run(benchmark: Benchmark) -> anyhow::Result<()> {
         Benchmark::Api(args) => api::run(args).await,
         Benchmark::Schedule(args) => cluster::schedule::run(args).await,
         Benchmark::Scale(args) => scale::run(args).await,
-        Benchmark::Store(args) => store::run(args).await,
         Benchmark::Train => training::train().await,
     }
 }

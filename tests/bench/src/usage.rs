@@ -68,14 +68,6 @@ impl AddAssign for Scheduled {
     }
 }
 
-/// The counts of the calling thread.
-///
-/// # Errors
-/// When the kernel keeps none.
-pub fn of_this_thread() -> Result<Scheduled> {
-    Scheduled::read(Path::new("/proc/thread-self/schedstat")).context("the kernel has no schedstat")
-}
-
 /// The counts of these processes. Processor time includes threads that have ended; switches do not.
 ///
 /// # Errors

@@ -2,14 +2,19 @@
 //!
 //! The figures are not checked: the machine is shared with other tests.
 
+use std::path::Path;
 use std::process::Command;
+
+const BENCHMARKS: &str = env!("CARGO_BIN_EXE_tests-bench");
 
 #[track_caller]
 fn check(args: &[&str], expected: &[&str]) {
-    let output = Command::new(env!("CARGO_BIN_EXE_tests-bench"))
-        .args(args)
-        .output()
-        .expect("the benchmarks");
+    check_program(Command::new(BENCHMARKS), args, expected);
+}
+
+#[track_caller]
+fn check_program(mut program: Command, args: &[&str], expected: &[&str]) {
+    let output = program.args(args).output().expect("the benchmarks");
     let (out, err) =
         (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
     assert!(output.status.success(), "{args:?}: {out}{err}");
@@ -39,8 +44,7 @@ fn rolling_update_finishes_while_leaders_are_killed() {
 
 #[test]
 fn api_benchmark_runs_without_kubernetes() {
-    let sizes =
-        ["--pods=20", "--gets=50", "--watchers=2", "--watched=3", "--deployed=20", "--agents=2"];
+    let sizes = ["--pods=20", "--deployed=20", "--agents=2"];
     check(
         &[&["api", "--alone"][..], &sizes].concat(),
         &["Deployment to bound, pods per second", "\"kubernetes\":null"],
@@ -48,32 +52,8 @@ fn api_benchmark_runs_without_kubernetes() {
 }
 
 #[test]
-fn history_benchmark_reads_the_past() {
-    check(
-        &["history", "--namespaces=1", "--writes=50", "--versions=2000"],
-        &["namespace_at_a_past_time"],
-    );
-}
-
-#[test]
-fn transactions_benchmark_has_each_verb() {
-    check(&["transactions", "--transactions=1", "--clients=2"], &["Create", "Patch", "Delete"]);
-}
-
-#[test]
-fn store_benchmark_runs_without_etcd() {
-    check(
-        &["store", "--alone", "--seconds=0.05", "--only=put, 100 on 4"],
-        &["trireme put, 100 on 4"],
-    );
-}
-
-#[test]
-fn store_benchmark_has_the_floor_for_one_client() {
-    check(
-        &["store", "--alone", "--seconds=0.05", "--only=put, 1 on 1"],
-        &["floor   put, 1 on 1", "switches"],
-    );
+fn history_benchmark_has_the_bytes_of_a_version() {
+    check(&["history", "--namespaces=1", "--writes=50"], &["disk_bytes_per_version"]);
 }
 
 #[test]
@@ -97,9 +77,32 @@ fn cluster_benchmark_finishes_its_rolling_update() {
     );
 }
 
+/// Builds the benchmarks in Go, which downloads their modules. `None` is a skip.
+fn go_benchmarks(directory: &Path) -> Option<Command> {
+    let program = directory.join("bench");
+    tests_e2e::go::build(Path::new("go"), ".", &program).then(|| Command::new(program))
+}
+
+/// A failed operation fails the command. Python's rows are left out: they need an installation.
+#[test]
+fn every_shape_runs_without_a_peer() {
+    if tests_skip::lacks(&["unshare", "ip"]) {
+        return;
+    }
+    let directory = tempfile::tempdir().unwrap();
+    let Some(mut program) = go_benchmarks(directory.path()) else { return };
+    program.env("TRIREME_BIN", tests_e2e::cluster::binary()).env("TRIREME_BENCH_RUST", BENCHMARKS);
+    check_program(
+        program,
+        &["shapes", "-alone", "-runs=1", "-size=0.002", "-duration=10ms"],
+        &["| small: put x64 |", "| libraries: Rust: lock", "| tenfold: undo", "| links of 30 ms:"],
+    );
+}
+
 #[test]
 fn go_benchmarks_are_formatted_and_pass_vet() {
-    if tests_skip::lacks(&["go", "gofmt"]) {
+    let directory = tempfile::tempdir().unwrap();
+    if tests_skip::lacks(&["gofmt"]) || go_benchmarks(directory.path()).is_none() {
         return;
     }
     for (program, args) in [("gofmt", ["-l", "."]), ("go", ["vet", "."])] {

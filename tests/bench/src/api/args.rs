@@ -3,24 +3,15 @@
 /// Options.
 #[derive(clap::Parser)]
 pub struct Args {
-    /// Pods to create.
+    /// Pods that are created before the memory is measured.
     #[arg(long, default_value_t = 20_000)]
     pub(super) pods: usize,
-    /// Gets to send.
-    #[arg(long, default_value_t = 50_000)]
-    pub(super) gets: usize,
     /// Requests in flight.
     #[arg(long, default_value_t = 64)]
     pub(super) workers: usize,
     /// Connections that the workers share.
     #[arg(long, default_value_t = 8)]
     pub(super) connections: usize,
-    /// Watchers of one namespace's ConfigMaps (0: skip this part).
-    #[arg(long, default_value_t = 200)]
-    pub(super) watchers: usize,
-    /// ConfigMaps that are written while they watch.
-    #[arg(long, default_value_t = 500)]
-    pub(super) watched: usize,
     /// Pods of the Deployments that are timed until bound (as 10 Deployments; 0: skip this part).
     #[arg(long, default_value_t = 3000)]
     pub(super) deployed: usize,

@@ -9,11 +9,11 @@ use tests_e2e::Client;
 use super::binding::pod_spec;
 use super::load::{load, wait_for};
 
-pub(super) const OBJECTS: &str = "/apis/bench.example/v1/namespaces/default/widgets";
-pub(super) const TYPE: &str = r#""apiVersion":"bench.example/v1","kind":"Widget""#;
+pub(crate) const OBJECTS: &str = "/apis/bench.example/v1/namespaces/default/widgets";
+pub(crate) const TYPE: &str = r#""apiVersion":"bench.example/v1","kind":"Widget""#;
 
 /// Creates the definition of [`OBJECTS`].
-pub(super) async fn define(client: &Client) -> Result<()> {
+pub(crate) async fn define(client: &Client) -> Result<()> {
     define_kind(client, "bench.example", "Widget").await
 }
 

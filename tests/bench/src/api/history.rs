@@ -1,53 +1,47 @@
-//! `./x bench history`: what the history of objects costs a write and the disk, and how fast a
-//! large one is read.
+//! `./x bench history`: what the history of objects costs a write and the disk.
+//!
+//! `./x bench figures shapes` times its reads.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use http::Method;
 use serde_json::{Value, json};
 use tests_e2e::{Client, Cluster};
 
-use super::history_fill::fill;
 use super::load::{load, wait_for};
 use crate::usage;
 
-const HISTORY: &str = "/trireme/v1/history";
+pub(crate) const HISTORY: &str = "/trireme/v1/history";
 /// Objects in each namespace.
-const OBJECTS: usize = 100;
+pub(crate) const OBJECTS: usize = 100;
 /// Enough to keep a master busy.
 const WORKERS: usize = 64;
 /// The masters with history and without take so many turns at the same writes: the machine's speed
 /// changes by the second.
 const TURNS: usize = 20;
-/// Each read is timed so often, for other objects.
-const READS: usize = 21;
 
 /// Options.
 #[derive(clap::Args)]
 pub struct Args {
-    /// Updates whose cost is measured, with history and without; 0 leaves that out.
+    /// Updates whose cost is measured, with history and without.
     #[arg(long, default_value_t = 100_000)]
     writes: usize,
-    /// Versions in the history that is read; 0 leaves that out. They are written into the files of
-    /// a stopped master; ten million take 2 GB.
-    #[arg(long, default_value_t = 1_000_000)]
-    versions: usize,
     /// Namespaces of a hundred objects each.
     #[arg(long, default_value_t = 100)]
     namespaces: usize,
 }
 
 /// One master, with ConfigMaps of about a kilobyte as stored.
-struct Bench {
+pub(crate) struct Bench {
     cluster: Cluster,
-    client: Client,
+    pub(crate) client: Client,
     pid: i32,
     namespaces: usize,
 }
 
-fn maps(namespace: usize) -> String {
+pub(crate) fn maps(namespace: usize) -> String {
     format!("/api/v1/namespaces/n{namespace}/configmaps")
 }
 
@@ -58,7 +52,7 @@ fn config_map(object: usize, version: usize) -> Value {
 }
 
 impl Bench {
-    async fn start(keep: &str, namespaces: usize) -> Result<Self> {
+    pub(crate) async fn start(keep: &str, namespaces: usize) -> Result<Self> {
         let cluster = Cluster::with_variables(
             1,
             0,
@@ -78,7 +72,7 @@ impl Bench {
     }
 
     /// Writes the versions `first..first + count`, round the objects. The first round creates them.
-    async fn write(&self, first: usize, count: usize) -> Result<Value> {
+    pub(crate) async fn write(&self, first: usize, count: usize) -> Result<Value> {
         let namespaces = self.namespaces;
         let request = move |client: Client, number: usize| async move {
             let version = first + number;
@@ -100,53 +94,21 @@ impl Bench {
         load(std::slice::from_ref(&self.client), &[self.pid], WORKERS, count, request).await
     }
 
-    /// Milliseconds of reads that all find something.
-    async fn time(&self, path: impl Fn(usize) -> String) -> Result<Value> {
-        let mut times = Vec::new();
-        for number in 0..READS {
-            let (path, begun) = (path(number * 37 % self.namespaces), Instant::now());
-            let reply = self.client.get(&path).await?;
-            times.push((begun.elapsed().as_secs_f64() * 1e4).round() / 10.0);
-            ensure!(reply.success()?["items"][0].is_object(), "{path} finds nothing");
-        }
-        times.sort_by(f64::total_cmp);
-        Ok(json!({"p50_ms": times[READS / 2], "max_ms": times[READS - 1]}))
-    }
-
     fn cpu(&self) -> Result<Duration> {
         Ok(usage::of(&[self.pid])?.cpu)
     }
 
     /// Stops the master, which flushes its state, and returns the state's directory.
-    fn stop(&self) -> Result<PathBuf> {
+    pub(crate) fn stop(&self) -> Result<PathBuf> {
         self.cluster.local(&["stop", "m1"])?;
         Ok(self.cluster.dir().join("m1/data/state"))
     }
 
-    /// Adds versions behind the master's back, and starts it again.
-    async fn fill(&mut self, count: usize) -> Result<()> {
-        fill(&self.stop()?, count)?;
+    /// Starts the stopped master again.
+    pub(crate) async fn resume(&mut self) -> Result<()> {
         self.cluster.start("m1")?;
         (self.client, self.pid) = (self.cluster.client(0).await?, self.cluster.pid("m1")?);
         wait_for(&self.client, HISTORY, |_| true).await
-    }
-
-    /// The times of reads of the past, and the memory after them.
-    async fn read(&self, versions: usize, past: jiff::Timestamp) -> Result<Value> {
-        let object =
-            |namespace| format!("{HISTORY}?resource=configmaps&namespace=n{namespace}&name=c7");
-        Ok(json!({
-            "versions": versions, "versions_of_an_object": versions / (self.namespaces * OBJECTS),
-            "object_history": self.time(object).await?,
-            "object_history_with_versions": self.time(|namespace| object(namespace) + "&objects=true").await?,
-            "namespace_history": self.time(|namespace| format!("{HISTORY}?namespace=n{namespace}&since={past}")).await?,
-            "namespace_at_a_past_time": self.time(|namespace| format!("/trireme/at/{past}{}", maps(namespace))).await?,
-            "memory_mib": self.memory_mib()?,
-        }))
-    }
-
-    fn memory_mib(&self) -> Result<u64> {
-        Ok(usage::of(&[self.pid])?.memory_bytes >> 20)
     }
 }
 
@@ -197,25 +159,7 @@ async fn writes(args: &Args) -> Result<Value> {
 /// # Errors
 /// When a request fails.
 pub async fn run(args: Args) -> Result<()> {
-    let (objects, tenth) = (args.namespaces * OBJECTS, args.versions / 10);
-    ensure!(
-        objects > 0 && (args.versions == 0 || tenth >= 2 * objects),
-        "--versions must be twenty for each object"
-    );
-    if args.writes > 0 {
-        println!("{}", writes(&args).await?);
-    }
-    if args.versions == 0 {
-        return Ok(());
-    }
-    let mut bench = Bench::start("7d", args.namespaces).await?;
-    bench.write(0, objects).await?;
-    for (before, versions) in [(objects, tenth), (tenth, args.versions)] {
-        let half = (versions - before) / 2;
-        bench.fill(half).await?;
-        let past = jiff::Timestamp::now();
-        bench.fill(versions - before - half).await?;
-        println!("{}", bench.read(versions, past).await?);
-    }
+    ensure!(args.namespaces > 0 && args.writes > 0, "--namespaces and --writes must be positive");
+    println!("{}", writes(&args).await?);
     Ok(())
 }

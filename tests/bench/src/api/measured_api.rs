@@ -1,6 +1,6 @@
 //! One control plane, and the measurements of it: the same for all, in the same order.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
@@ -8,21 +8,36 @@ use tests_e2e::Client;
 
 use super::args::Args;
 use super::binding::{self, pod_spec};
-use super::load::{Meter, load, wait_for};
+use super::custom;
+use super::load::{load, wait_for};
 use super::stages::Stages;
-use super::{custom, tenant, watches};
 use crate::usage;
 
-const PODS: &str = "/api/v1/namespaces/default/pods";
-const POD_TYPE: &str = r#""apiVersion":"v1","kind":"Pod""#;
+pub(crate) const PODS: &str = "/api/v1/namespaces/default/pods";
+pub(crate) const POD_TYPE: &str = r#""apiVersion":"v1","kind":"Pod""#;
 
-/// The number of lists, of which the fastest counts.
+/// Enough lists for memory that is not reused to show.
 const LISTS: usize = 5;
 
-/// The JSON of an object to create.
-pub(super) fn object(type_fields: &str, name: &str, shard: usize, spec: &str) -> String {
-    let metadata = format!(r#"{{"name":"{name}","labels":{{"app":"bench","shard":"{shard}"}}}}"#);
-    format!(r#"{{{type_fields},"metadata":{metadata},"spec":{spec}}}"#)
+/// Creates objects with a pod's spec that no scheduler binds, so that only the API has work to do.
+///
+/// # Errors
+/// When a request fails.
+pub(crate) async fn create_objects(
+    clients: &[Client],
+    workers: usize,
+    path: &'static str,
+    type_fields: &'static str,
+    count: usize,
+) -> Result<()> {
+    let spec = pod_spec("nobody").to_string();
+    let create = move |client: Client, number: usize| {
+        let labels = format!(r#"{{"app":"bench","shard":"{}"}}"#, number % 100);
+        let metadata = format!(r#"{{"name":"pod-{number}","labels":{labels}}}"#);
+        let body = format!(r#"{{{type_fields},"metadata":{metadata},"spec":{spec}}}"#);
+        async move { client.post_bytes(path, body.into()).await?.ok() }
+    };
+    load(clients, &[], workers, count, create).await.map(drop)
 }
 
 /// A control plane that is measured.
@@ -48,61 +63,28 @@ impl MeasuredApi<'_> {
         let idle = self.memory()?;
         let at_rest = self.at_rest().await?;
         let before = self.stages().await?;
-        let mut create = self.creates(PODS, POD_TYPE, args.pods).await.context("create")?;
-        if let Some((before, after)) = before.zip(self.stages().await?) {
-            create["stages_us"] = after.since(&before, args.pods).into();
-        }
-        self.print("create", &create);
-        let get = self.gets(PODS, args.pods, args.gets).await.context("get")?;
-        self.print("get", &get);
-        let list = self.lists().await.context("list")?;
-        self.print("list", &list);
+        create_objects(&self.clients, args.workers, PODS, POD_TYPE, args.pods).await?;
+        let stages = before.zip(self.stages().await?);
+        let stages_us = stages.map(|(before, after)| after.since(&before, args.pods));
+        let list_growth_mb = self.list_growth_mb().await.context("list")?;
         let loaded = self.memory()?;
         self.print("memory", &loaded);
         let mut measured = json!({
-            "ready_s": (self.ready_s * 10.0).round() / 10.0,
-            "create": create, "get": get, "list": list, "idle_mb": idle, "loaded_mb": loaded, "idle": at_rest,
+            "ready_s": (self.ready_s * 10.0).round() / 10.0, "idle": at_rest, "stages_us": stages_us,
+            "idle_mb": idle, "loaded_mb": loaded, "list_growth_mb": list_growth_mb,
         });
-        measured["tenant"] = self.as_tenant().await.context("tenant")?;
-        self.print("tenant", &measured["tenant"]);
-        if args.watchers > 0 {
-            let watched = watches::measure(
-                &self.clients,
-                &self.pids(),
-                args.watchers,
-                args.workers,
-                args.watched,
-            )
-            .await?;
-            self.print("watch", &watched);
-            measured["watch"] = watched;
-        }
         if args.deployed > 0 {
             let bound =
                 binding::on_bare_nodes(&self.clients[0], &self.pids(), args.deployed).await?;
             self.print("Deployment to bound", &bound);
             measured["bound"] = bound;
         }
-        custom::define(&self.clients[0]).await?;
-        self.wait_until_served(custom::OBJECTS).await?;
-        measured["create_custom"] =
-            self.creates(custom::OBJECTS, custom::TYPE, args.pods.div_ceil(2)).await?;
-        self.print("create custom objects", &measured["create_custom"]);
         if args.definitions > 0 {
             measured["definitions"] =
                 custom::define_many(&self.clients, &self.pids(), args.definitions).await?;
             measured["definitions"]["mb"] = self.memory()?["largest"].take();
         }
         Ok(measured)
-    }
-
-    /// A quarter of the creates and gets, by a user whom RBAC, flow control and a quota bind.
-    async fn as_tenant(&self) -> Result<Value> {
-        let clients = tenant::clients(&self.clients).await?;
-        let tenant = MeasuredApi { clients, servers: self.servers.clone(), ..*self };
-        let (pods, gets) = (self.args.pods.div_ceil(4), self.args.gets.div_ceil(4));
-        let create = tenant.creates(tenant::PODS, POD_TYPE, pods).await?;
-        Ok(json!({"create": create, "get": tenant.gets(tenant::PODS, pods, gets).await?}))
     }
 
     /// Trireme's stages so far. The first clients are connected to one master each.
@@ -128,54 +110,16 @@ impl MeasuredApi<'_> {
         served.await.with_context(|| format!("no {path} after 30 s"))?
     }
 
-    /// Creates objects that no scheduler binds, so that only the API has work to do.
-    async fn creates(
-        &self,
-        path: &'static str,
-        type_fields: &'static str,
-        count: usize,
-    ) -> Result<Value> {
-        let spec = pod_spec("nobody").to_string();
-        load(&self.clients, &self.pids(), self.args.workers, count, move |client, number| {
-            let body = object(type_fields, &format!("pod-{number}"), number % 100, &spec);
-            async move { client.post_bytes(path, body.into()).await?.ok() }
-        })
-        .await
-    }
-
-    async fn gets(&self, path: &'static str, pods: usize, count: usize) -> Result<Value> {
-        load(
-            &self.clients,
-            &self.pids(),
-            self.args.workers,
-            count,
-            move |client, number| async move {
-                client.get(&format!("{path}/pod-{}", number % pods)).await?.ok()
-            },
-        )
-        .await
-    }
-
-    /// Lists all pods in one answer.
-    async fn lists(&self) -> Result<Value> {
-        let mut fastest = f64::MAX;
-        let mut bytes = 0;
+    /// How far the servers' memory grows while they answer lists of all pods.
+    async fn list_growth_mb(&self) -> Result<u64> {
         let memory = || usage::of(&self.pids()).map(|usage| usage.memory_bytes);
-        let (before, mut growth) = (memory()?, 0);
-        let meter = Meter::start(&self.pids())?;
+        let before = memory()?;
+        let mut growth = 0;
         for _ in 0..LISTS {
-            let begun = Instant::now();
-            let reply = self.clients[0].get(PODS).await?;
-            reply.ok()?;
-            fastest = fastest.min(begun.elapsed().as_secs_f64());
-            bytes = reply.body.len();
+            self.clients[0].get(PODS).await?.ok()?;
             growth = growth.max(memory()?.saturating_sub(before));
         }
-        let cpu_us = meter.stop(LISTS)?["cpu_us"].clone();
-        let seconds = (fastest * 1e3).round() / 1e3;
-        Ok(
-            json!({"seconds": seconds, "mb": bytes / 1_000_000, "cpu_us": cpu_us, "memory_growth_mb": growth / 1_000_000}),
-        )
+        Ok(growth / 1_000_000)
     }
 
     /// What the servers use while nobody calls them, after they have had as long to settle.

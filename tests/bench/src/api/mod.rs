@@ -1,19 +1,17 @@
-//! `./x bench api`: the API of three masters against kube-apiserver on three etcd, with the same
-//! client on the same machine, one after the other.
+//! `./x bench api`: the start, the memory and the binding of pods of three masters, against
+//! kube-apiserver on three etcd, on the same machine, one after the other.
+//!
+//! `./x bench figures shapes` times the requests.
 
 mod args;
 pub(crate) mod binding;
-mod custom;
+pub(crate) mod custom;
 pub mod history;
-mod history_fill;
 pub mod instructions;
 pub(crate) mod load;
-mod measured_api;
+pub(crate) mod measured_api;
 mod stages;
 mod table;
-mod tenant;
-pub mod transactions;
-mod watches;
 
 use std::path::Path;
 use std::time::Instant;

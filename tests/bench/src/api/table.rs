@@ -19,37 +19,11 @@ const ROWS: &[Row] = &[
     row("ready after, s", "/ready_s", None),
     row("idle, all processes: % of a core", "/idle/cpu_percent", None),
     row("  wake-ups per second", "/idle/switches_per_second", None),
-    row("creates per second", "/create/per_second", Some(12.0)),
-    row("  server CPU each, µs", "/create/cpu_us", Some(0.06)),
-    row("  context switches each", "/create/switches", None),
-    row("  client CPU each, µs", "/create/client_cpu_us", None),
-    row("  p50, ms", "/create/p50_ms", None),
-    row("  p99, ms", "/create/p99_ms", None),
-    row("gets per second", "/get/per_second", Some(12.0)),
-    row("  server CPU each, µs", "/get/cpu_us", Some(0.06)),
-    row("  context switches each", "/get/switches", None),
-    row("  client CPU each, µs", "/get/client_cpu_us", None),
-    row("  p50, ms", "/get/p50_ms", None),
-    row("  p99, ms", "/get/p99_ms", None),
-    row("a tenant's creates per second", "/tenant/create/per_second", Some(12.0)),
-    row("  server CPU each, µs", "/tenant/create/cpu_us", Some(0.06)),
-    row("  p99, ms", "/tenant/create/p99_ms", None),
-    row("a tenant's gets per second", "/tenant/get/per_second", Some(12.0)),
-    row("  server CPU each, µs", "/tenant/get/cpu_us", Some(0.06)),
-    row("creates of custom objects per second", "/create_custom/per_second", None),
-    row("  server CPU each, µs", "/create_custom/cpu_us", None),
-    row("LIST of all pods, s", "/list/seconds", Some(0.2)),
-    row("  MB", "/list/mb", None),
-    row("  server CPU each, µs", "/list/cpu_us", None),
-    row("  growth of memory, MB", "/list/memory_growth_mb", None),
+    row("growth of memory by lists of all pods, MB", "/list_growth_mb", None),
     row("memory idle, largest API server, MB", "/idle_mb/largest", None),
     row("memory idle, all processes, MB", "/idle_mb/sum", None),
     row("memory with pods, largest API server, MB", "/loaded_mb/largest", Some(0.1)),
     row("memory with pods, all processes, MB", "/loaded_mb/sum", None),
-    row("watched creates per second", "/watch/creates_per_second", None),
-    row("watch events per second", "/watch/events_per_second", None),
-    row("  server CPU each, µs", "/watch/cpu_us", None),
-    row("  watchers cut off", "/watch/cut_off", None),
     row("Deployment to bound, pods per second", "/bound/per_second", Some(25.0)),
     row("  server CPU each, µs", "/bound/cpu_us", None),
     row("with agents: bound per second", "/with_agents/bound_per_second", None),
@@ -85,7 +59,7 @@ pub(super) fn print(ours: &Value, release: &Value, theirs: &Value) {
             target.map_or_else(String::new, |target| compare(target, ratio)),
         );
     }
-    if let Some(stages) = ours["create"]["stages_us"].as_object() {
+    if let Some(stages) = ours["stages_us"].as_object() {
         println!("\nserver CPU of a create by stage, µs");
         for (stage, us) in stages {
             println!("  {stage:<40}{:>12.1}", us.as_f64().unwrap_or_default());

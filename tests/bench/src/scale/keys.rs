@@ -14,9 +14,9 @@ use prost::Message;
 use tests_e2e::Cluster;
 
 use super::open_loop::{OpenLoop, WriteLatencies, value};
-use super::setup::{Args, MEMBERS, measured_store, megabytes};
+use super::setup::{Args, megabytes};
 use crate::store::client::{Client, framed};
-use crate::store::measured_store::{MeasuredStore, Members};
+use crate::store::measured_store::{MEMBERS, MeasuredStore, Members};
 use crate::usage;
 
 const VALUE_BYTES: usize = 1024;
@@ -41,7 +41,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         "\n{keys} keys of {VALUE_BYTES} bytes, {per_second} writes/s, {watchers} watchers of them all"
     );
     let cluster = Arc::new(Cluster::store(3, "http")?);
-    let store = measured_store(&cluster).await?;
+    let store = MeasuredStore::of(&cluster, None).await?;
     let begun = Instant::now();
     fill(&store, keys).await?;
     println!("filled in {:.1} s, {AT_ONCE} puts a transaction", begun.elapsed().as_secs_f64());

@@ -11,7 +11,7 @@ use prost::Message;
 use tests_e2e::Cluster;
 use tokio::task::JoinHandle;
 
-use super::setup::{Args, measured_store};
+use super::setup::Args;
 use crate::store::client::{Client, framed};
 use crate::store::measured_store::{MeasuredStore, Members};
 use crate::usage;
@@ -32,7 +32,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         RENEWED_EVERY.as_secs()
     );
     let cluster = Cluster::store(3, "http")?;
-    let store = measured_store(&cluster).await?;
+    let store = MeasuredStore::of(&cluster, None).await?;
     report(&store, "without leases, of a core", &measure(&store, MEASURED / 4).await?);
     let begun = Instant::now();
     let connections = store.connect(Members::All, usize::try_from(STREAMS)?).await?;

@@ -1,9 +1,4 @@
-//! The options of the benchmark, and the cluster that it measures.
-
-use anyhow::Result;
-use tests_e2e::Cluster;
-
-use crate::store::measured_store::MeasuredStore;
+//! The options of the benchmark.
 
 /// Options.
 #[derive(clap::Args)]
@@ -36,20 +31,6 @@ impl Args {
     pub(super) fn of(&self, full: u64, least: u64) -> u64 {
         ((full as f64 * self.size).round() as u64).max(least)
     }
-}
-
-/// The names of the members' processes.
-pub(super) const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
-
-/// The cluster as a measured store.
-pub(super) async fn measured_store(cluster: &Cluster) -> Result<MeasuredStore> {
-    let store = MeasuredStore {
-        name: "trireme",
-        addresses: (0..3).map(|index| cluster.etcd(index)).collect(),
-        pids: MEMBERS.iter().map(|name| cluster.pid(name)).collect::<Result<_>>()?,
-        credentials: None,
-    };
-    store.wait_for_leader().await
 }
 
 pub(super) fn megabytes(bytes: u64) -> u64 {

@@ -15,9 +15,9 @@ use tests_e2e::Cluster;
 use tokio::task::JoinHandle;
 
 use super::open_loop::{OpenLoop, WriteLatencies, value};
-use super::setup::{Args, MEMBERS, measured_store, megabytes};
+use super::setup::{Args, megabytes};
 use crate::store::client::{Answers, Client, framed};
-use crate::store::measured_store::{MeasuredStore, Members};
+use crate::store::measured_store::{MEMBERS, MeasuredStore, Members};
 use crate::usage;
 
 /// Streams that the watches share.
@@ -43,7 +43,7 @@ pub(super) async fn run(args: &Args) -> Result<()> {
         "\n{watches} watches of a key each on one follower, over {STREAMS} streams; {per_second} writes/s"
     );
     let cluster = Cluster::store(3, "http")?;
-    let store = measured_store(&cluster).await?;
+    let store = MeasuredStore::of(&cluster, None).await?;
     let index =
         (0..3).find(|index| cluster.etcd(*index) == store.addresses[1]).context("a member")?;
     let pid = cluster.pid(MEMBERS[index])?;

@@ -3,16 +3,18 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use api_proto::etcd::etcdserverpb as pb;
+use tests_e2e::Cluster;
 use tests_e2e::client::Credentials;
 
 use super::client::Client;
 
+/// The names of the members' processes.
+pub const MEMBERS: [&str; 3] = ["m1", "m2", "m3"];
+
 /// The store that is measured.
 pub struct MeasuredStore {
-    /// Its name in the tables.
-    pub name: &'static str,
     /// The members' addresses, the leader's first.
     pub addresses: Vec<SocketAddr>,
     /// The ids of the members' processes.
@@ -32,8 +34,15 @@ pub enum Members {
 }
 
 impl MeasuredStore {
+    /// The members of a cluster, once one of them leads.
+    pub async fn of(cluster: &Cluster, credentials: Option<Credentials>) -> Result<Self> {
+        let addresses = (0..MEMBERS.len()).map(|index| cluster.etcd(index)).collect();
+        let pids = MEMBERS.iter().map(|name| cluster.pid(name)).collect::<Result<_>>()?;
+        Self { addresses, pids, credentials }.wait_for_leader().await
+    }
+
     /// Waits until there is a leader, and puts it first.
-    pub async fn wait_for_leader(mut self) -> Result<Self> {
+    async fn wait_for_leader(mut self) -> Result<Self> {
         let begun = Instant::now();
         loop {
             if let Ok(leader) = self.leader().await {
@@ -41,7 +50,7 @@ impl MeasuredStore {
                 return Ok(self);
             }
             if begun.elapsed() > Duration::from_secs(60) {
-                bail!("{} has no leader after a minute", self.name);
+                bail!("the store has no leader after a minute");
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
@@ -71,8 +80,7 @@ impl MeasuredStore {
         let mut clients = Vec::with_capacity(count);
         for index in 0..count {
             let address = addresses[index % addresses.len()];
-            let client = Client::connect(address, self.credentials.as_ref()).await;
-            clients.push(client.with_context(|| self.name)?);
+            clients.push(Client::connect(address, self.credentials.as_ref()).await?);
         }
         Ok(clients)
     }

@@ -5,7 +5,7 @@ use serde_json::json;
 use tests_e2e::Client;
 use tests_e2e::client::Credentials;
 
-use super::load::wait_for;
+use crate::api::load::wait_for;
 
 pub(super) const PODS: &str = "/api/v1/namespaces/tenant/pods";
 const ACCOUNT: &str = "/api/v1/namespaces/tenant/serviceaccounts/default";

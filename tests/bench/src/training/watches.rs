@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use serde_json::{Value, json};
 use tests_e2e::Client;
 
-use super::load::{Meter, load};
+use crate::api::load::load;
 
 const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
@@ -17,14 +16,13 @@ const EVENT_LIMIT: Duration = Duration::from_secs(60);
 /// events.
 ///
 /// # Errors
-/// When a write or the opening of a watch fails. Watchers that are cut off are counted.
-pub(super) async fn measure(
+/// When a write or the opening of a watch fails. A watcher may be cut off.
+pub(super) async fn fan_out(
     clients: &[Client],
-    servers: &[i32],
     watchers: usize,
     writers: usize,
     writes: usize,
-) -> Result<Value> {
+) -> Result<()> {
     let list = clients[0].get(&format!("{CONFIG_MAPS}?limit=1")).await?.success()?;
     let revision = list["metadata"]["resourceVersion"]
         .as_str()
@@ -42,11 +40,9 @@ pub(super) async fn measure(
                     _ => break,
                 }
             }
-            seen
         }));
     }
-    let meter = Meter::start(servers)?;
-    let created = load(clients, servers, writers, writes, |client, number| async move {
+    load(clients, &[], writers, writes, |client, number| async move {
         let body = format!(
             "{{\"apiVersion\":\"v1\",\"kind\":\"ConfigMap\",\"metadata\":{{\"name\":\"watched-{number}\"}},\
              \"data\":{{\"key\":\"{number}\"}}}}"
@@ -54,16 +50,8 @@ pub(super) async fn measure(
         client.post_bytes(CONFIG_MAPS, body.into()).await?.ok()
     })
     .await?;
-    let mut events = 0;
-    let mut cut_off = 0;
     for watcher in watching {
-        let seen = watcher.await?;
-        events += seen;
-        cut_off += usize::from(seen < writes);
+        watcher.await?;
     }
-    let measured = meter.stop(events)?;
-    Ok(json!({
-        "creates_per_second": created["per_second"], "events_per_second": measured["per_second"],
-        "cpu_us": measured["cpu_us"], "client_cpu_us": measured["client_cpu_us"], "cut_off": cut_off,
-    }))
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! A large history for `./x bench history`: updates applied by the state machine to the files of a
+//! A large history for the training load: updates applied by the state machine to the files of a
 //! stopped master. Without requests and a log that takes a tenth of the time.
 
 use std::path::Path;
