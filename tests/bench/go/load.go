@@ -95,6 +95,11 @@ func closedLoop(workers, most int, length time.Duration, operation task) load {
 	return result.load
 }
 
+// busyLoop is a closed loop that only the time ends.
+func busyLoop(workers int, length time.Duration, operation task) load {
+	return closedLoop(workers, unlimited, length, operation)
+}
+
 // counted is a closed loop of so many operations.
 func counted(workers, count int, operation task) load {
 	return closedLoop(workers, count, unlimited, operation)
@@ -136,6 +141,12 @@ func openLoop(schedule arrivals, request func(number int) error, operation func(
 	running.Wait()
 	result.seconds = seconds
 	return result.load
+}
+
+// randomLoop is an open loop in which each operation has a worker of its own.
+func randomLoop(perSecond float64, length time.Duration, operation task) load {
+	request := func(number int) error { return operation(number, number) }
+	return openLoop(arrivals{perSecond, true}, request, func() { time.Sleep(length) })
 }
 
 // inParallel runs a task for each number below count.

@@ -94,7 +94,7 @@ func prepared(l load) { check(cmp.Or(l.failures...)) }
 
 // timed is a closed loop of the usual length.
 func timed(workers int, operation task) load {
-	return closedLoop(workers, unlimited, shapeDuration(), operation)
+	return busyLoop(workers, shapeDuration(), operation)
 }
 
 // busy is a shape of clients that each begin an operation when their last has ended. Its name ends with their number.
@@ -123,10 +123,7 @@ func (sh shape) perItem(items int) shape {
 func atRandom(name string, perSecond float64, prepare func(*system) task) shape {
 	return shape{name: fmt.Sprintf("%s, %g a second at random", name, perSecond), run: func(s *system) measurement {
 		operation := prepare(s)
-		request := func(number int) error { return operation(number, number) }
-		return s.measure(func() load {
-			return openLoop(arrivals{perSecond, true}, request, func() { time.Sleep(shapeDuration()) })
-		})
+		return s.measure(func() load { return randomLoop(perSecond, shapeDuration(), operation) })
 	}}
 }
 
@@ -261,7 +258,8 @@ func (r *ranking) print() {
 		if results == r.besidePeer {
 			printSummary(results)
 		} else {
-			fmt.Println("A tenfold row divides the cost of an item at a tenth of its size by that at its size: below 1 is worse than linear.")
+			fmt.Println("The ratio is the cost of the other way, divided by this row's.")
+			fmt.Println("A tenfold row's other way is the same work on a tenth of the data: below 1 is worse than linear.")
 		}
 	}
 	for _, remark := range r.remarks {
@@ -280,7 +278,8 @@ func printSummary(results *table) {
 	fmt.Println("Above 1, Trireme is better in each ratio. xN is the number of clients. The CPU time is that of all servers, for one operation.")
 	hasDriver := func(row string) bool { return strings.Contains(row, "Python") || strings.Contains(row, "Rust") }
 	if *earlier == "" && slices.ContainsFunc(compared, hasDriver) {
-		fmt.Println("In the rows of Python and Rust, etcd's Go client does the same work. Their rates and latencies also compare the languages.")
+		fmt.Println("In the rows of Python and Rust, etcd's Go client does the same work, with several clients at the same rate.")
+		fmt.Println("Only their CPU ratio compares the servers alone.")
 	}
 	fmt.Println()
 }

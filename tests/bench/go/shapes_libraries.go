@@ -48,12 +48,12 @@ type driver func(operation, prefix string, workers int, length time.Duration) lo
 
 func libraryShapes() []shape {
 	keys := filledKeys(10_000, valueBytes)
-	goDriver := once(func(s *system) driver { return driveGo(s, s.isTrireme, len(s.stores)) })
+	goDriver := once(func(s *system) driver { return driveGo(s, s.isTrireme, len(s.stores), busyLoop) })
 	all := append(commonLibraryShapes("Go", goDriver, keys, 64, 500),
 		driven("Go: get", goDriver, "get", 64, keys),
 		driven("Go: list 10,000 keys", goDriver, "list", 1, keys),
 		handOver("Go: lock", goDriver, 50),
-		handOver("etcd's Mutex on both", once(func(s *system) driver { return driveGo(s, false, len(s.stores)) }), 500))
+		handOver("etcd's Mutex on both", once(func(s *system) driver { return driveGo(s, false, len(s.stores), busyLoop) }), 500))
 
 	for _, language := range []struct {
 		name, variable string
@@ -71,14 +71,34 @@ func libraryShapes() []shape {
 			log.Printf("SKIPPED: the rows of %s: %s is not set", language.name, language.variable)
 			continue
 		}
-		all = append(all, commonLibraryShapes(language.name, once(func(s *system) driver {
-			if !s.isTrireme {
-				return driveGo(s, false, 1)
-			}
-			return driveProcess(s, language.command(path))
-		}), keys, 16, 300)...)
+		drive := besideGo(func() *exec.Cmd { return language.command(path) })
+		all = append(all, commonLibraryShapes(language.name, drive, keys, 16, 300)...)
 	}
 	return all
+}
+
+// besideGo drives Trireme by a program, and etcd by its Go client. Several Go clients would be faster, so that etcd's batches
+// would be larger and cheaper. They send at random instead, at the rate that the program has just reached.
+func besideGo(command func() *exec.Cmd) func(*system) driver {
+	var reachedRate float64
+	atReachedRate := func(workers int, length time.Duration, operation task) load {
+		if workers == 1 || length == 0 || reachedRate == 0 {
+			return busyLoop(workers, length, operation)
+		}
+		return randomLoop(reachedRate, length, operation)
+	}
+	return once(func(s *system) driver {
+		if !s.isTrireme {
+			return driveGo(s, false, 1, atReachedRate)
+		}
+		run := driveProcess(s, command())
+		return func(operation, prefix string, workers int, length time.Duration) load {
+			begun := time.Now()
+			result := run(operation, prefix, workers, length)
+			reachedRate = float64(result.operations) / time.Since(begun).Seconds()
+			return result
+		}
+	})
 }
 
 func commonLibraryShapes(language string, drive func(*system) driver, keys func(*system) keySet, manyClients, waiters int) []shape {
@@ -170,7 +190,7 @@ type keyClient interface {
 	lock(name string) error
 }
 
-func driveGo(s *system, usesOwnLibrary bool, connections int) driver {
+func driveGo(s *system, usesOwnLibrary bool, connections int, loop func(int, time.Duration, task) load) driver {
 	var clients []keyClient
 	if usesOwnLibrary {
 		for _, c := range connectLibraries(s, connections) {
@@ -199,7 +219,7 @@ func driveGo(s *system, usesOwnLibrary bool, connections int) driver {
 				return batch(0, err)
 			}
 		}
-		return closedLoop(workers, unlimited, length, func(worker, number int) error {
+		return loop(workers, length, func(worker, number int) error {
 			return operate(clients[worker%len(clients)], operation, prefix, number, waitFor)
 		})
 	}
