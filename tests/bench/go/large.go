@@ -7,7 +7,6 @@ import (
 	"log"
 	"math/rand/v2"
 	"os"
-	"runtime/debug"
 	"strings"
 	"time"
 )
@@ -27,8 +26,6 @@ type largeStore struct {
 }
 
 func large() {
-	// With its small heap, this program would collect garbage after every few transactions.
-	defer debug.SetGCPercent(debug.SetGCPercent(1000))
 	s := largeStore{cluster: newCluster(0), txns: max(1, int(*gigabytes*1e9/largeValueBytes/keysPerTxn))}
 	defer s.destroy()
 	s.results = newTable("%g GB on %s", *gigabytes, map[int]string{1: "one master", 3: "three masters"}[*masters])

@@ -275,7 +275,7 @@ func printSummary(results *table) {
 	ratio := func(row string) string { return rounded(results.median(row, ratioColumn)) }
 	fmt.Printf("The median CPU ratio of %d rows is %s. The worst is %s, for \"%s\".\n",
 		len(compared), ratio(compared[len(compared)/2]), ratio(compared[0]), compared[0])
-	fmt.Println("Above 1, Trireme is better in each ratio. xN is the number of clients. The CPU time is that of all servers, for one operation.")
+	fmt.Println("Above 1, Trireme is better in each ratio. xN is the number of clients. CPU is all servers' time for one operation.")
 	hasDriver := func(row string) bool { return strings.Contains(row, "Python") || strings.Contains(row, "Rust") }
 	if *earlier == "" && slices.ContainsFunc(compared, hasDriver) {
 		fmt.Println("In the rows of Python and Rust, etcd's Go client does the same work, with several clients at the same rate.")

@@ -146,11 +146,12 @@ func putBesideOthers(s *system) measurement {
 func largeShapes() (all []shape) {
 	for _, row := range []struct{ kilobytes, clients int }{{4, 1}, {4, 64}, {100, 1}, {100, 16}, {1000, 1}, {1000, 8}} {
 		size := row.kilobytes * 1000
-		all = append(all, putLarge(size, row.clients), busy(fmt.Sprintf("get %d kB", row.kilobytes), row.clients, getAny(once(func(s *system) keySet {
+		keys := once(func(s *system) keySet {
 			k := keySet{newPrefix(), 8, size}
 			prepared(counted(1, k.count, func(worker, number int) error { return s.store(worker).put(key(k.prefix, number), size) }))
 			return k
-		}))))
+		})
+		all = append(all, putLarge(size, row.clients), busy(fmt.Sprintf("get %d kB", row.kilobytes), row.clients, getAny(keys)))
 	}
 	return all
 }

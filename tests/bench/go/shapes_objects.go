@@ -45,8 +45,8 @@ func collection(namespace, resource string) string {
 
 func widget(name string, number, parts int) string {
 	list := strings.Join(numbered(parts, `{"name":"part-%d","port":1%[1]d}`), ",")
-	return fmt.Sprintf(`{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":%q},"spec":{"min":0,"max":%d,"owner":"o","parts":[%s]}}`,
-		name, number, list)
+	return fmt.Sprintf(`{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":%q},
+		"spec":{"min":0,"max":%d,"owner":"o","parts":[%s]}}`, name, number, list)
 }
 
 // dataObject is a ConfigMap or a Secret with a new value of this size, which is also valid base64.
@@ -99,34 +99,37 @@ func (p podSet) filled(count int) podSet {
 
 func noPods(s *system) podSet { return podSet{namespace: newNamespace(s), user: s.admin} }
 
-// onPods makes a task from an operation on a set of pods.
-func onPods(pods func(*system) podSet, operation func(p podSet, worker, number int) error) func(*system) task {
+// A podTask is a task on a set of pods.
+type podTask func(p podSet, worker, number int) error
+
+func onPods(pods func(*system) podSet, operation podTask) func(*system) task {
 	return func(s *system) task {
 		p := pods(s)
 		return func(worker, number int) error { return operation(p, worker, number) }
 	}
 }
 
-func getPod(accept string) func(podSet, int, int) error {
+func getPod(accept string) podTask {
 	return func(p podSet, worker, number int) error {
 		return p.user(worker).as("", accept).send(http.MethodGet, p.pathOf(number), "")
 	}
 }
 
-func listPods(query, accept string) func(podSet, int, int) error {
+func listPods(query, accept string) podTask {
 	return func(p podSet, worker, _ int) error {
 		return p.user(worker).as("", accept).send(http.MethodGet, p.path()+query, "")
 	}
 }
 
-func patchOwnPod(contentType string) func(podSet, int, int) error {
+func patchOwnPod(contentType string) podTask {
 	return func(p podSet, worker, _ int) error {
 		return p.user(worker).as(contentType, "").send(http.MethodPatch, p.pathOf(worker), labelPatch())
 	}
 }
 
 func (p podSet) apply(worker, version int) error {
-	return p.user(worker).as(applyType, "").send(http.MethodPatch, p.pathOf(worker)+"?fieldManager=bench&force=true", pod(objectName(worker), "", version))
+	path := p.pathOf(worker) + "?fieldManager=bench&force=true"
+	return p.user(worker).as(applyType, "").send(http.MethodPatch, path, pod(objectName(worker), "", version))
 }
 
 func (p podSet) listInPages(worker, _ int) error {
@@ -261,9 +264,8 @@ func podCreationShapes() []shape {
 	return []shape{
 		{name: "delete a pod x32", run: func(s *system) measurement {
 			p := noPods(s).filled(500)
-			return s.measure(func() load {
-				return counted(objectClients, p.count, func(worker, number int) error { return p.user(worker).send(http.MethodDelete, p.pathOf(number), "") })
-			})
+			remove := func(worker, number int) error { return p.user(worker).send(http.MethodDelete, p.pathOf(number), "") }
+			return s.measure(func() load { return counted(objectClients, p.count, remove) })
 		}},
 		busy("create a pod, JSON", workers, onPods(noPods, podSet.create)),
 		busy("create a pod, protobuf", objectClients, func(s *system) task {
@@ -272,7 +274,8 @@ func podCreationShapes() []shape {
 			const placeholder = "oxxxxxxxx"
 			form := must(s.admin(atLeader).as("", protobufType).fetch(http.MethodPost, p.path()+"?dryRun=All", pod(placeholder, "", 0)))
 			return func(worker, number int) error {
-				return s.admin(worker).as(protobufType, protobufType).send(http.MethodPost, p.path(), strings.Replace(form, placeholder, objectName(number), 1))
+				body := strings.Replace(form, placeholder, objectName(number), 1)
+				return s.admin(worker).as(protobufType, protobufType).send(http.MethodPost, p.path(), body)
 			}
 		}),
 	}
@@ -281,7 +284,7 @@ func podCreationShapes() []shape {
 // grpcShapes compare trireme.v1 with what a user of kube-apiserver would do in its place.
 func grpcShapes(pods func(*system) podSet) []shape {
 	libraries := once(func(s *system) []*library.Client { return connectLibraries(s, len(s.stores)) })
-	either := func(pods func(*system) podSet, call func(*library.Client, podSet, int) error, rest func(podSet, int, int) error) func(*system) task {
+	either := func(pods func(*system) podSet, call func(*library.Client, podSet, int) error, rest podTask) func(*system) task {
 		return func(s *system) task {
 			if !s.isTrireme {
 				return onPods(pods, rest)(s)
@@ -298,7 +301,8 @@ func grpcShapes(pods func(*system) podSet) []shape {
 		return errorOf(c.ListObjects(background, &v1.ListObjectsRequest{Target: target(p, ""), Limit: pageSize}))
 	}
 	create := func(c *library.Client, p podSet, number int) error {
-		return errorOf(c.CreateObject(background, &v1.WriteObjectRequest{Target: target(p, ""), Json: []byte(pod(objectName(number), "", number))}))
+		body := []byte(pod(objectName(number), "", number))
+		return errorOf(c.CreateObject(background, &v1.WriteObjectRequest{Target: target(p, ""), Json: body}))
 	}
 	mirror := func(c *library.Client, p podSet, _ int) error {
 		m, err := c.MirrorObjects(background, target(p, ""), library.Selectors{})

@@ -181,7 +181,8 @@ func resumptions(old version, count int) (requests []*pb.WatchCreateRequest) {
 }
 
 func resumeWatches(old func(*system) version, count int) shape {
-	return shape{name: fmt.Sprintf("watches of one key resume 30,000 changes back, %d at once (a watch)", count), run: func(s *system) measurement {
+	name := fmt.Sprintf("watches of one key resume 30,000 changes back, %d at once (a watch)", count)
+	return shape{name: name, run: func(s *system) measurement {
 		requests := resumptions(old(s), count)
 		events := newEventCounter()
 		defer events.close()
