@@ -1,6 +1,6 @@
 //! The description of a kind, [`Kind`], and its behavior on writes, [`Strategy`].
 
-use api_json::{Value, json};
+use api_json::{Fields, Value, json};
 use api_types::View;
 use api_types::meta::PartialObjectMetadata;
 
@@ -43,6 +43,8 @@ pub struct Kind {
     pub columns: &'static [Column],
     /// The cells of one object, one per column of `columns`; `now` in microseconds since the epoch.
     pub cells: fn(object: &Value, now_us: i64) -> Vec<Cell>,
+    /// All that `name_cell` and `cells` read. A list's table decodes nothing else.
+    pub cell_fields: Fields,
     /// Field selectors beyond `metadata.name` and `metadata.namespace`: label and how to read it.
     pub selectable: &'static [Selectable],
     pub name_rule: NameRule,
@@ -357,6 +359,7 @@ impl Kind {
         name_cell: Some(name_cell),
         columns: &[column("Age")],
         cells: |object, now_us| vec![age(object, now_us)],
+        cell_fields: Fields::All,
         selectable: &[],
         name_rule: crate::names::dns1123_subdomain,
         warning: None,

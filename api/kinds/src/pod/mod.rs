@@ -143,6 +143,7 @@ pub static POD: Kind = Kind {
         wide("Readiness Gates"),
     ],
     cells: printing::cells,
+    cell_fields: printing::FIELDS,
     selectable: &[
         ("spec.nodeName", |pod| Pod::of(pod).spec().node_name().to_owned()),
         ("spec.restartPolicy", |pod| {

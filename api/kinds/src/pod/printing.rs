@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use api_json::Fields::{self, All, Only};
 use api_json::Value;
 use api_types::core::{
-    Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP, PodStatus,
+    Container, ContainerStateTerminated, ContainerStatus, Pod, PodCondition, PodIP, PodSpec,
+    PodStatus,
 };
+use api_types::meta::ObjectMeta;
 use api_types::{ConditionStatus, View};
 
 use super::requests::is_sidecar;
@@ -13,6 +16,55 @@ use crate::Cell;
 use crate::accessors::by_name;
 use crate::kind::age;
 use crate::time;
+
+/// What the table of pods reads.
+pub(super) const FIELDS: Fields = Only(&[
+    (Pod::METADATA.name(), METADATA_FIELDS),
+    (Pod::SPEC.name(), SPEC_FIELDS),
+    (Pod::STATUS.name(), STATUS_FIELDS),
+]);
+
+const METADATA_FIELDS: Fields = Only(&[
+    (ObjectMeta::NAME.name(), All),
+    (ObjectMeta::CREATION_TIMESTAMP.name(), All),
+    (ObjectMeta::DELETION_TIMESTAMP.name(), All),
+]);
+
+const SPEC_FIELDS: Fields = Only(&[
+    (PodSpec::CONTAINERS.name(), Only(&[])),
+    (
+        PodSpec::INIT_CONTAINERS.name(),
+        Only(&[(Container::NAME.name(), All), (Container::RESTART_POLICY.name(), All)]),
+    ),
+    (PodSpec::NODE_NAME.name(), All),
+    (PodSpec::READINESS_GATES.name(), All),
+]);
+
+const STATUS_FIELDS: Fields = Only(&[
+    (PodStatus::PHASE.name(), All),
+    (PodStatus::REASON.name(), All),
+    (PodStatus::CONDITIONS.name(), CONDITION_FIELDS),
+    (PodStatus::CONTAINER_STATUSES.name(), CONTAINER_STATUS_FIELDS),
+    (PodStatus::INIT_CONTAINER_STATUSES.name(), CONTAINER_STATUS_FIELDS),
+    (PodStatus::POD_IP.name(), All),
+    (PodStatus::POD_IPS.name(), All),
+    (PodStatus::NOMINATED_NODE_NAME.name(), All),
+]);
+
+const CONDITION_FIELDS: Fields = Only(&[
+    (PodCondition::TYPE.name(), All),
+    (PodCondition::STATUS.name(), All),
+    (PodCondition::REASON.name(), All),
+]);
+
+const CONTAINER_STATUS_FIELDS: Fields = Only(&[
+    (ContainerStatus::NAME.name(), All),
+    (ContainerStatus::STATE.name(), All),
+    (ContainerStatus::LAST_STATE.name(), All),
+    (ContainerStatus::READY.name(), All),
+    (ContainerStatus::STARTED.name(), All),
+    (ContainerStatus::RESTART_COUNT.name(), All),
+]);
 
 /// Readiness and restarts, summed over containers.
 #[derive(Default)]
@@ -181,10 +233,29 @@ mod tests {
 
     use super::*;
 
+    /// The row of a list, which must be that of the whole pod.
+    fn row(pod: &Value) -> Vec<Cell> {
+        let row = cells(&FIELDS.read(pod.to_string().as_bytes()).unwrap(), 600_000_000);
+        assert_eq!(row, cells(pod, 600_000_000), "{pod}");
+        row
+    }
+
+    #[test]
+    fn the_wide_columns_show_a_pods_place_and_gates() {
+        let mut pod = json!({
+            "metadata": {"creationTimestamp": "1970-01-01T00:05:00Z"},
+            "spec": {"nodeName": "n1", "readinessGates": [{"conditionType": "a"}, {"conditionType": "b"}]},
+            "status": {"podIP": "10.0.0.1", "nominatedNodeName": "n2", "conditions": [{"type": "a", "status": "True"}]},
+        });
+        assert_eq!(row(&pod)[3..], ["5m", "10.0.0.1", "n1", "n2", "1/2"].map(Cell::from));
+        pod["status"]["podIPs"] = json!([{"ip": "fd00::1"}]);
+        assert_eq!(row(&pod)[4], "fd00::1");
+    }
+
     #[test]
     fn a_pods_status_is_the_one_that_people_know() {
         let check = |pod: Value, expected: [&str; 3]| {
-            let row = cells(&pod, 600_000_000);
+            let row = row(&pod);
             assert_eq!(
                 [row[0].as_str(), row[1].as_str(), row[2].as_str()],
                 expected.map(Some),

@@ -169,7 +169,7 @@ impl TablePrinter {
     ) -> Vec<u8> {
         // Only a custom column can show managedFields.
         let object = if self.custom.is_none() && self.kind.stored_as.is_none() {
-            api_json::from_slice(&entry.value_without_managed_fields()).ok()
+            self.kind.cell_fields.read(&entry.value_without_managed_fields()).ok()
         } else {
             codec::decode(self.kind, entry).ok()
         };

@@ -95,23 +95,17 @@ async fn items_and_rows_carry_what_single_objects_do() {
 }
 
 #[tokio::test]
-async fn metadata_is_copied_and_not_decoded() {
+async fn a_list_decodes_only_what_its_form_shows() {
     const COUNT: usize = 50;
     const VARIABLES: usize = 100;
     let server = with_pods(COUNT, VARIABLES).await;
-    let pod = server.get(&format!("{PODS}/p0")).await;
-    let before = ALLOCATIONS.get();
-    pod.ok();
-    let whole = ALLOCATIONS.get() - before;
 
-    // A row decodes the spec, but not the managedFields, which are at least as large.
-    for (accept, allocations_max) in
-        [(METADATA, 20), (METADATA_PROTOBUF, 20), (TABLE, whole * 3 / 4)]
-    {
+    // Decoding a pod takes an allocation for each variable.
+    for (accept, allocations_max) in [(METADATA, 20), (METADATA_PROTOBUF, 20), (TABLE, 50)] {
         assert!(list(&server, PODS, accept).await.code.is_success());
         let before = ALLOCATIONS.get();
         assert!(list(&server, PODS, accept).await.code.is_success());
         let allocations = (ALLOCATIONS.get() - before) / COUNT;
-        assert!(allocations <= allocations_max, "{allocations} of {whole} as {accept}");
+        assert!(allocations <= allocations_max, "{allocations} as {accept}");
     }
 }
