@@ -1,11 +1,15 @@
 //! Node ports of Services, and the port for their health check.
 
+use std::sync::OnceLock;
+
 use api_json::{Value, json};
 use api_kinds::core::service::{has_health_check, has_node_ports, may_have_node_ports};
 use api_kinds::{Cause, Reason};
+use api_types::View;
+use api_types::core::Service;
 
 use super::allocations::Allocations;
-use super::balancer_ports;
+use super::balancer_ports::BalancerPorts;
 use crate::request::Context;
 use crate::{Api, Status};
 
@@ -29,6 +33,7 @@ pub(super) async fn allocate(
         return Ok(());
     }
 
+    let mut allocator = Allocator { api, context, allocations, balancers: OnceLock::new() };
     let had = old.map(keys).unwrap_or_default();
     let name = service["metadata"]["name"].as_str().unwrap_or_default().to_owned();
     let ports = service["spec"]["ports"].as_array().cloned().unwrap_or_default();
@@ -39,7 +44,7 @@ pub(super) async fn allocate(
         if had.contains(&port_key(wanted)) {
             continue;
         }
-        if let Some(why) = allocate_number(api, context, service, wanted, allocations).await? {
+        if let Some(why) = allocator.take(service, wanted).await? {
             let field = format!("spec.ports[{index}].nodePort");
             let cause = Cause {
                 reason: Reason::Invalid,
@@ -58,31 +63,28 @@ pub(super) async fn allocate(
         let all = service["spec"]["ports"].as_array().map_or(&[][..], Vec::as_slice);
         let number = match of_other_protocol(all, index) {
             Some(number) => number,
-            None => draw_port(api, context, service, "a nodePort", allocations).await?,
+            None => allocator.draw(service, "a nodePort").await?,
         };
         service["spec"]["ports"][index]["nodePort"] = number.into();
     }
 
     if has_health_check(service) {
-        health_check_port(api, context, service, &had, allocations).await?;
+        health_check_port(&mut allocator, service, &had).await?;
     }
     Ok(())
 }
 
 async fn health_check_port(
-    api: &Api,
-    context: &Context,
+    allocator: &mut Allocator<'_>,
     service: &mut Value,
     had: &[String],
-    allocations: &mut Allocations,
 ) -> Result<(), Status> {
     let wanted = service["spec"]["healthCheckNodePort"].as_u64().unwrap_or(0);
     if wanted == 0 {
-        let number =
-            draw_port(api, context, service, "a HealthCheck NodePort 0", allocations).await?;
+        let number = allocator.draw(service, "a HealthCheck NodePort 0").await?;
         service["spec"]["healthCheckNodePort"] = number.into();
     } else if !had.contains(&port_key(wanted))
-        && let Some(why) = allocate_number(api, context, service, wanted, allocations).await?
+        && let Some(why) = allocator.take(service, wanted).await?
     {
         return Err(Status::internal(format!(
             "failed to allocate requested HealthCheck NodePort {wanted}: {why}"
@@ -122,28 +124,57 @@ fn of_other_protocol(ports: &[Value], index: usize) -> Option<u64> {
     (!taken).then_some(number)
 }
 
-/// Allocates the first free node port from a random one on, and skips the ports of load balancers.
-async fn draw_port(
-    api: &Api,
-    context: &Context,
-    service: &Value,
-    what: &str,
-    allocations: &mut Allocations,
-) -> Result<u64, Status> {
-    let (first, last) = port_range(api);
-    let start =
-        first + u64::try_from((api.config.random)() % u128::from(last - first + 1)).unwrap_or(0);
-    let snapshot = api.store.snapshot();
-    for number in (start..=last).chain(first..start) {
-        let key = port_key(number);
-        let is_taken = allocations.contains(&key)
-            || snapshot.get(key.as_bytes()).is_some()
-            || balancer_ports::is_wanted(&snapshot, service, number);
-        if !is_taken && allocations.add(api, context, key, payload(service)).await? {
-            return Ok(number);
+/// Allocates the node ports of one write.
+struct Allocator<'a> {
+    api: &'a Api,
+    context: &'a Context,
+    allocations: &'a mut Allocations,
+    /// Read at the first allocation, which most updates do not make.
+    balancers: OnceLock<BalancerPorts>,
+}
+
+impl Allocator<'_> {
+    /// Allocates the first free node port from a random one on.
+    async fn draw(&mut self, service: &Value, what: &str) -> Result<u64, Status> {
+        let Self { api, context, allocations, balancers } = self;
+        let (first, last) = port_range(api);
+        let offset = (api.config.random)() % u128::from(last - first + 1);
+        let start = first + u64::try_from(offset).unwrap_or(0);
+        let balancers = balancers.get_or_init(|| balancer_ports(api, service));
+        let snapshot = api.store.snapshot();
+        for number in balancers.candidates((start..=last).chain(first..start)) {
+            let key = port_key(number);
+            let is_taken = allocations.contains(&key) || snapshot.get(key.as_bytes()).is_some();
+            if !is_taken && allocations.add(api, context, key, payload(service)).await? {
+                return Ok(number);
+            }
         }
+        Err(Status::internal(format!("failed to allocate {what}: range is full")))
     }
-    Err(Status::internal(format!("failed to allocate {what}: range is full")))
+
+    /// Allocates a node port that the client names, or returns why it cannot be had. One number may
+    /// serve several protocols of the same Service.
+    async fn take(&mut self, service: &Value, number: u64) -> Result<Option<String>, Status> {
+        let Self { api, context, allocations, balancers } = self;
+        let (first, last) = port_range(api);
+        if !(first..=last).contains(&number) {
+            let range = format!("The range of valid ports is {first}-{last}");
+            return Ok(Some(format!("provided port is not in the valid range. {range}")));
+        }
+
+        let key = port_key(number);
+        if allocations.contains(&key) {
+            return Ok(None);
+        }
+        if let Some(holder) = balancers.get_or_init(|| balancer_ports(api, service)).holder(number)
+        {
+            return Ok(Some(format!(
+                "provided port is already allocated to the load balancer {holder}"
+            )));
+        }
+        let is_free = allocations.add(api, context, key, payload(service)).await?;
+        Ok((!is_free).then(|| "provided port is already allocated".to_owned()))
+    }
 }
 
 /// The first and the last node port.
@@ -152,32 +183,9 @@ fn port_range(api: &Api) -> (u64, u64) {
     (first.into(), last.into())
 }
 
-/// Allocates a node port that the client names, or returns why it cannot be had. One number may
-/// serve several protocols of the same Service.
-async fn allocate_number(
-    api: &Api,
-    context: &Context,
-    service: &Value,
-    number: u64,
-    allocations: &mut Allocations,
-) -> Result<Option<String>, Status> {
+fn balancer_ports(api: &Api, service: &Value) -> BalancerPorts {
     let (first, last) = port_range(api);
-    if !(first..=last).contains(&number) {
-        let range = format!("The range of valid ports is {first}-{last}");
-        return Ok(Some(format!("provided port is not in the valid range. {range}")));
-    }
-
-    let key = port_key(number);
-    if allocations.contains(&key) {
-        return Ok(None);
-    }
-    if let Some(holder) = balancer_ports::holder(&api.store.snapshot(), service, number) {
-        return Ok(Some(format!(
-            "provided port is already allocated to the load balancer {holder}"
-        )));
-    }
-    let is_free = allocations.add(api, context, key, payload(service)).await?;
-    Ok((!is_free).then(|| "provided port is already allocated".to_owned()))
+    BalancerPorts::read(&api.store.snapshot(), Service::of(service), &(first..=last))
 }
 
 /// The value of a port's key: the name of its Service.

@@ -129,7 +129,7 @@ async fn every_port_of_a_range_is_used() {
 }
 
 #[tokio::test]
-async fn no_port_of_a_load_balancer_is_drawn() {
+async fn the_ports_of_a_load_balancer_are_drawn_last_or_never() {
     let first = Server::new().await;
     let server = first.member(first.store.clone(), |config| config.node_ports = (100, 139)).await;
     let ports: Value =
@@ -139,9 +139,30 @@ async fn no_port_of_a_load_balancer_is_drawn() {
     found.sort_unstable();
     assert_eq!(found, Vec::from_iter(120..=139));
 
+    let node_port = json!({"type": "NodePort", "ports": [{"port": 1}]});
+    let beside_pending = numbers(&create(&server, "beside", &node_port).await);
+    assert!(matches!(beside_pending[..], [100..120]), "{beside_pending:?}");
+
+    let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]});
+    server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}, "status": status})).await.ok();
+    let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}}});
+    server.patch(&format!("{SERVICES}/media/status"), MERGE, &status).await.ok();
     let more =
         json!({"metadata": {"name": "more"}, "spec": {"type": "NodePort", "ports": [{"port": 1}]}});
     assert!(server.post(SERVICES, &more).await.refusal().2.ends_with("range is full"));
+}
+
+#[tokio::test]
+async fn a_pending_load_balancer_with_nearly_all_ports_leaves_the_rest_first() {
+    let server = Server::new().await;
+    let ports: Value =
+        (30_001..=32_767).map(|it| json!({"name": format!("p{it}"), "port": it})).collect();
+    let spec =
+        json!({"type": "LoadBalancer", "allocateLoadBalancerNodePorts": false, "ports": ports});
+    create(&server, "greedy", &spec).await;
+    let node_port = json!({"type": "NodePort", "ports": [{"port": 1}]});
+    assert_eq!(numbers(&create(&server, "first", &node_port).await), [30_000]);
+    assert_eq!(numbers(&create(&server, "second", &node_port).await).len(), 1);
 }
 
 #[tokio::test]
