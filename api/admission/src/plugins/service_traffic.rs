@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use api_json::Value;
 use api_kinds::core::node::NODE;
 use api_kinds::core::service::SERVICE;
+use api_kinds::networking::SSH_PORT;
 use api_kinds::networking::ingress::INGRESS;
 use api_types::View;
 use api_types::core::{Node, Service, ServicePort};
@@ -79,6 +80,9 @@ fn taken_balancer_port(review: &Review<'_>, service: &Service, old: &Service) ->
     }
     let is_on_nodes = !shared.is_disjoint(&of_nodes);
     if is_on_nodes {
+        if added.iter().any(|port| port.port() == Some(SSH_PORT.into())) {
+            return Some(format!("spec.ports: this would take port {SSH_PORT} from the nodes"));
+        }
         shared.append(&mut of_nodes);
     }
 

@@ -21,6 +21,9 @@ use crate::validation::Cursor;
 pub const CLUSTER_PORTS: [RangeInclusive<u16>; 4] =
     [2379..=2380, 6440..=6449, 8472..=8472, 10250..=10256];
 
+/// No load balancer gets it at a machine's address: the administrator would be locked out.
+pub const SSH_PORT: u16 = 22;
+
 /// Findings about a reference to an object by group, kind and name.
 fn typed_reference(reference: Cursor<'_, TypedLocalObjectReference>, findings: &mut Findings) {
     if let Some(group) = reference.find(TypedLocalObjectReference::API_GROUP) {

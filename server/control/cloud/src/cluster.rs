@@ -144,14 +144,15 @@ impl Cluster {
         self.call(kind, object, delete).await
     }
 
-    /// Records a warning Event about an object, or logs the warning if that fails.
+    /// Records a warning Event about an object, and returns whether that has succeeded. If not, it
+    /// logs the warning.
     pub async fn warn(
         &self,
         kind: &'static Kind,
         object: &ObjectMeta,
         reason: &str,
         message: &str,
-    ) {
+    ) -> bool {
         let namespace = object.namespace();
         let name = object.name();
         let now = Time::at(self.api.now_us());
@@ -164,9 +165,11 @@ impl Cluster {
             type: "Warning", reason, message, source: { component: COMPONENT },
             count: 1, first_timestamp: now, last_timestamp: now,
         });
-        if self.call(&EVENT, event.metadata(), Verb::Create(event.json().clone())).await.is_err() {
-            tracing::warn!(namespace, name, reason, "{message}");
+        let created = self.call(&EVENT, event.metadata(), Verb::Create(event.json().clone())).await;
+        if let Err(error) = &created {
+            tracing::warn!(namespace, name, reason, no_event = error.message(), "{message}");
         }
+        created.is_ok()
     }
 
     /// Sends a request to the API. A conflict becomes the gRPC code `Aborted`.

@@ -25,8 +25,9 @@ pub trait Provider: Send + Sync {
 
     async fn ensure_load_balancer(&self, balancer: LoadBalancer) -> Result<LoadBalancerStatus>;
 
-    /// A warning for each setting of a Service that its load balancer does not follow.
-    fn ignored_settings(&self, _: &Service) -> Vec<String> {
+    /// A warning for each setting of a Service that its load balancer does not follow. `_all` are
+    /// the Services with load balancers.
+    fn ignored_settings(&self, _: &Service, _all: &[Service]) -> Vec<String> {
         Vec::new()
     }
 

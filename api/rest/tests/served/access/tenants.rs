@@ -295,7 +295,8 @@ async fn a_tenant_takes_neither_a_balancers_port_nor_the_api_service() {
     server.post(&format!("{NAMESPACES}/kube-public/services"), &on_nodes).await.ok();
 
     let own = format!("{DEFAULT}/services/own");
-    for (port, code) in [(81, 403), (82, 403), (30005, 403), (83, 200), (85, 200), (30006, 200)] {
+    let refused = [22, 81, 82, 30005].map(|port| (port, 403));
+    for (port, code) in refused.into_iter().chain([83, 85, 30006].map(|port| (port, 200))) {
         let answer = server.as_bearer("jane", Method::PUT, &own, &balancer("own", port)).await;
         assert_eq!(answer.code, code, "{port}");
     }

@@ -61,6 +61,13 @@ impl<I: PartialEq> Attempts<I> {
         if failure == last_failure { None } else { failure }
     }
 
+    /// Makes the next failure of an object a new one, because the last was not reported.
+    pub fn forget_failure(&mut self, uid: &str) {
+        if let Some(last) = self.0.get_mut(uid) {
+            last.failure = None;
+        }
+    }
+
     /// Forgets the objects that are long overdue, and so are gone.
     pub fn prune(&mut self) {
         self.0.retain(|_, last| last.due_at.elapsed() < RESYNC_PERIOD);

@@ -60,7 +60,7 @@ pub async fn pass(
     let mut nodes = cluster.list::<core::Node>(MACHINES, "");
     nodes.retain(|node| node.is_ready() && !node.metadata().labels().contains_key(EXCLUDED));
     let mut earlier = std::mem::take(warnings);
-    for service in services {
+    for service in &services {
         let uid = service.metadata().uid();
         let mut given = earlier.remove(uid).unwrap_or_default();
         let work = Box::pin(async {
@@ -68,7 +68,8 @@ pub async fn pass(
             attempt(cluster, provider, attempts, &mut service, &nodes).await;
             // Otherwise the status may still be that of an earlier spec.
             if attempts.answered(uid).is_some() {
-                warn_of_ignored(cluster, provider, &service, &mut given).await;
+                let ignored = provider.ignored_settings(&service, &services);
+                warn_of_ignored(cluster, &service, ignored, &mut given).await;
             }
         });
         set_aside.run(cluster, &SERVICE, service.metadata(), work).await;
@@ -77,17 +78,23 @@ pub async fn pass(
     Some(selections)
 }
 
+/// Gives each warning once. One whose Event is refused, as before a new leader's epoch, is given at
+/// the next pass.
 async fn warn_of_ignored(
     cluster: &Cluster,
-    provider: &dyn Provider,
     service: &Service,
+    ignored: Vec<String>,
     given: &mut Vec<String>,
 ) {
-    let ignored = provider.ignored_settings(service);
-    for message in ignored.iter().filter(|message| !given.contains(message)) {
-        cluster.warn(&SERVICE, service.metadata(), "LoadBalancerSettingIgnored", message).await;
+    given.retain(|message| ignored.contains(message));
+    for message in ignored {
+        let reason = "LoadBalancerSettingIgnored";
+        if !given.contains(&message)
+            && cluster.warn(&SERVICE, service.metadata(), reason, &message).await
+        {
+            given.push(message);
+        }
     }
-    *given = ignored;
 }
 
 async fn attempt(
@@ -117,8 +124,10 @@ async fn attempt(
         };
         // With the status that was just written, so that this write does not count as a change.
         let inputs = (wanted, service.status().clone());
-        if let Some(failure) = attempts.record(&uid, inputs, result, RESYNC_PERIOD) {
-            cluster.warn(&SERVICE, service.metadata(), "SyncLoadBalancerFailed", &failure).await;
+        if let Some(failure) = attempts.record(&uid, inputs, result, RESYNC_PERIOD)
+            && !cluster.warn(&SERVICE, service.metadata(), "SyncLoadBalancerFailed", &failure).await
+        {
+            attempts.forget_failure(&uid);
         }
     }
 }

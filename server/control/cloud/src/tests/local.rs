@@ -285,9 +285,79 @@ async fn services_of_one_namespace_share_an_address() {
     let names = ["tcp", "udp", "web", "same-port", "other-pods", "stranger"];
     let shared = "198.51.100.9";
     assert_eq!(names.map(|name| cluster.ips(name).concat()), [shared, shared, shared, "", "", ""]);
+}
 
-    cluster.patch("services/web", json!({"spec": {"ports": [{"port": 53}]}})).await;
-    assert_eq!(["tcp", "web"].map(|name| cluster.ips(name).concat()), [shared, ""]);
+#[tokio::test(start_paused = true)]
+async fn an_edit_moves_no_service_off_a_shared_address() {
+    const POOL: &[&str] = &["198.51.100.1-198.51.100.9"];
+    let key = json!({"metallb.io/allow-shared-ip": "a"});
+    for (annotations, requested) in [(key, ""), (json!({}), "198.51.100.1")] {
+        for (edit, why) in [
+            (json!({"selector": {"app": "other"}}), "the same selector"),
+            (json!({"ports": [{"port": 60}]}), "different ports"),
+        ] {
+            let cluster = with_nodes().await;
+            let leader = lead(&cluster, POOL);
+            for (name, port) in [("a", 60), ("b", 61)] {
+                let spec = json!({"loadBalancerIP": requested, "externalTrafficPolicy": "Local",
+                    "selector": {"app": "dns"}, "ports": [{"port": port}]});
+                add(&cluster, name, annotations.clone(), spec).await;
+            }
+            cluster.patch("services/b", json!({"spec": edit})).await;
+            assert_warning(&cluster, "b", why);
+
+            leader.abort();
+            lead(&cluster, POOL);
+            cluster.add_node(3, json!({})).await;
+            assert_eq!([cluster.ips("a"), cluster.ips("b")], [["198.51.100.1"]; 2], "{why}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sharing_key_that_gives_another_address_gets_a_warning() {
+    let cluster = start(&["198.51.100.1-198.51.100.9"]).await;
+    for name in ["a", "b"] {
+        let key = json!({"metallb.io/allow-shared-ip": "a"});
+        add(&cluster, name, key, json!({"ports": [{"port": 80}]})).await;
+    }
+    assert_eq!(cluster.ips("b"), ["198.51.100.2"]);
+    assert_warning(&cluster, "b", "the Service test/a has another address");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_service_leaves_the_nodes_although_the_pool_is_full() {
+    let cluster = start(&["198.51.100.1"]).await;
+    cluster.add_balancer("pooled", 80, json!({})).await;
+    let annotations = json!({"trireme.io/virtual-address": "true"});
+    add(&cluster, "web", annotations, json!({"ports": [{"port": 80}]})).await;
+    assert_eq!(cluster.ips("web").len(), 3);
+
+    let metadata = json!({"annotations": {"trireme.io/virtual-address": null}});
+    let patch = json!({"metadata": metadata, "spec": {"ports": [{"port": 22}]}});
+    cluster.patch("services/web", patch).await;
+    assert_eq!(cluster.ips("web"), [""; 0]);
+    assert_warning(&cluster, "web", "has no free address");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warning_whose_event_is_refused_comes_later() {
+    let cluster = start(&[]).await;
+    let rule = json!({"apiGroups": [""], "apiVersions": ["v1"], "resources": ["events"],
+        "operations": ["CREATE"]});
+    let spec = json!({"matchConstraints": {"resourceRules": [rule]},
+        "validations": [{"expression": "false"}]});
+    cluster.create("validatingadmissionpolicies/deny", json!({"spec": spec})).await;
+    let spec = json!({"policyName": "deny", "validationActions": ["Deny"]});
+    cluster.create("validatingadmissionpolicybindings/deny", json!({"spec": spec})).await;
+    cluster.add_balancer("ignored", 80, json!({"loadBalancerIP": "198.51.100.1"})).await;
+    cluster.add_balancer("refused", 22, json!({})).await;
+    assert_eq!(cluster.list("events").len(), 0);
+
+    cluster.delete("validatingadmissionpolicybindings/deny").await;
+    cluster.add_node(3, json!({})).await;
+    assert_warning(&cluster, "ignored", "asks for 198.51.100.1");
+    assert_warning(&cluster, "refused", "belongs to the machines");
 }
 
 #[tokio::test(start_paused = true)]

@@ -10,8 +10,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use api_kinds::core::service::SERVICE;
-use api_kinds::networking::CLUSTER_PORTS;
 use api_kinds::networking::cidr::{ANNOUNCED_CONDITION, Family};
+use api_kinds::networking::{CLUSTER_PORTS, SSH_PORT};
 use api_kinds::pod::POD;
 use api_types::View;
 use api_types::core::{
@@ -23,9 +23,6 @@ pub use self::pool::{AddressRange, Pool};
 use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::load_balancer_status::Delivery;
 use crate::provider::{LoadBalancer, LoadBalancerStatus, Port, Provider};
-
-/// No load balancer may take it from the machines: the administrator would be locked out.
-const SSH_PORT: u16 = 22;
 
 /// Annotation of a Service: with `true`, it serves on the masters' virtual address too.
 const VIRTUAL_ADDRESS: &str = "trireme.io/virtual-address";
@@ -69,7 +66,15 @@ impl Provider for Local {
                 let message = "--load-balancer-pool has IPv4 addresses only";
                 return Err(Status::failed_precondition(message));
             }
-            ips.push(self.pool.choose(&service, &others)?.to_string());
+            let address = self.pool.choose(&service, &others).map_err(|error| {
+                // It must not stay on the nodes, where its ports are not checked any more.
+                if is_on_nodes(&service) {
+                    Status::failed_precondition(error.message())
+                } else {
+                    error
+                }
+            })?;
+            ips.push(address.to_string());
             Delivery::Announced
         } else {
             self.check_ports(&balancer, &others)?;
@@ -86,8 +91,10 @@ impl Provider for Local {
         Ok(LoadBalancerStatus { ips, hostnames: Vec::new(), delivery: delivery.into() })
     }
 
-    fn ignored_settings(&self, service: &Service) -> Vec<String> {
-        requests::ignored(service, &self.pool)
+    fn ignored_settings(&self, service: &Service, all: &[Service]) -> Vec<String> {
+        let mut messages = requests::ignored(service, &self.pool);
+        messages.extend(self.pool.sharing_warning(service, all));
+        messages
     }
 }
 

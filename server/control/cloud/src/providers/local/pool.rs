@@ -95,16 +95,55 @@ impl Pool {
         self.obstacle(address, service, others).map_or(Ok(address), |why| Err(refusal(&why)))
     }
 
-    /// Why a Service cannot have an address beside the Services that have it.
+    /// Why a Service cannot have an address beside the Services that have it. One that has it
+    /// already keeps it in a conflict within its namespace: that may be the other's edit, or the
+    /// first half of an upgrade.
     fn obstacle(&self, address: Ipv4Addr, service: &Service, others: &[Service]) -> Option<String> {
-        let mut holders = others.iter().filter(|other| self.held_by(other).any(|it| it == address));
-        holders.find_map(|holder| {
-            Some(format!("{} has it, and {}", name_of(holder), conflict(service, holder)?))
+        let holds = |it: &Service| self.held_by(it).any(|held| held == address);
+        let is_new = !holds(service);
+        others.iter().filter(|other| holds(other)).find_map(|holder| {
+            let why = foreign(service, holder)
+                .or_else(|| conflict(service, holder).filter(|_| is_new))?;
+            Some(format!("{} has it, and {why}", name_of(holder)))
+        })
+    }
+
+    /// A warning if a Service is in conflict with another on its address, or is not on the address
+    /// of its sharing key.
+    pub fn sharing_warning(&self, service: &Service, all: &[Service]) -> Option<String> {
+        let address = self.held_by(service).next()?;
+        let key = requests::sharing_key(service);
+        let is_neighbor = |other: &&Service| {
+            foreign(service, other).is_none() && other.metadata().uid() != service.metadata().uid()
+        };
+        all.iter().filter(is_neighbor).find_map(|other| {
+            if self.held_by(other).next()? == address {
+                let why = conflict(service, other)?;
+                return Some(format!("{} has the same address, but {why}", name_of(other)));
+            }
+            (key.is_some() && requests::sharing_key(other) == key).then(|| {
+                format!(
+                    "MetalLB's annotation allow-shared-ip is ignored: {} has another address. \
+                     To move a Service, set spec.loadBalancerIP",
+                    name_of(other)
+                )
+            })
         })
     }
 }
 
-/// Why two Services cannot share an address.
+/// Why two Services never share an address.
+fn foreign(service: &Service, holder: &Service) -> Option<&'static str> {
+    if service.metadata().namespace() != holder.metadata().namespace() {
+        Some("only Services of one namespace share an address")
+    } else if holder.spec().has(ServiceSpec::LOAD_BALANCER_CLASS) {
+        Some("it belongs to another controller")
+    } else {
+        None
+    }
+}
+
+/// Why two Services of a namespace cannot share an address as they are.
 fn conflict(service: &Service, holder: &Service) -> Option<&'static str> {
     let is_taken = |port: &ServicePort| {
         let mut held = holder.spec().ports().iter();
@@ -114,11 +153,7 @@ fn conflict(service: &Service, holder: &Service) -> Option<&'static str> {
     let selector = service.spec().selector();
     let have_same_pods = !selector.is_empty() && selector == holder.spec().selector();
 
-    if service.metadata().namespace() != holder.metadata().namespace() {
-        Some("only Services of one namespace share an address")
-    } else if holder.spec().has(ServiceSpec::LOAD_BALANCER_CLASS) {
-        Some("it belongs to another controller")
-    } else if service.spec().ports().iter().any(is_taken) {
+    if service.spec().ports().iter().any(is_taken) {
         Some("Services that share an address need different ports")
     } else if are_local && !have_same_pods {
         // One node announces the address, and it needs endpoints of both.
