@@ -65,7 +65,7 @@ impl Kubelet {
     pub fn start(options: Options, tls: ServerTls) -> BoxFuture<'static, Result<Self>> {
         Box::pin(async move {
             let flags = &options.flags;
-            let listeners = server::listen(options.address, flags.kubelet_port).await?;
+            let listener = server::listen(options.address, flags.kubelet_port).await?;
             flags.make_directories()?;
 
             let mut tasks = JoinSet::new();
@@ -82,7 +82,7 @@ impl Kubelet {
                 tasks.spawn(containerd::archives::keep_imported(context.clone()));
             }
             tasks.spawn(pods::run(context.clone()));
-            tasks.spawn(server::serve(context.clone(), listeners, tls));
+            tasks.spawn(server::serve(context.clone(), listener, tls));
             tasks.spawn(volumes::signing_key::follow(context.clone()));
             tasks.spawn(server::tunnel::run(context.clone()));
             if context.flags.healthz_port != 0 {

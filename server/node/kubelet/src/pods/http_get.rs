@@ -98,7 +98,7 @@ impl HttpGet {
         if !matches!(answer.status().as_u16(), 301..=303 | 307 | 308) {
             return None;
         }
-        let location = answer.headers().get(header::LOCATION)?.to_str().ok()?;
+        let location = str::from_utf8(answer.headers().get(header::LOCATION)?.as_bytes()).ok()?;
         self.url.join(location).ok().filter(|next| next.host() == self.url.host())
     }
 
@@ -298,12 +298,14 @@ mod tests {
     fn only_redirects_on_the_same_host_are_followed() {
         for (status, location, expected) in [
             (302, "/b", true),
+            (302, "/zürich", true),
             (308, "https://192.0.2.1:1/", true),
             (302, "http://192.0.2.2:443/", false),
             (300, "/b", false),
             (304, "/b", false),
         ] {
-            let answer = Response::builder().status(status).header(header::LOCATION, location);
+            let value = HeaderValue::from_bytes(location.as_bytes()).unwrap();
+            let answer = Response::builder().status(status).header(header::LOCATION, value);
             let next = request(&json!({})).redirect(&answer.body(()).unwrap());
             assert_eq!(next.is_some(), expected, "{status} {location}");
         }

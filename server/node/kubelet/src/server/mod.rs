@@ -12,7 +12,7 @@ mod websocket;
 
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +46,8 @@ use streaming::Call;
 
 /// A client that has not finished TLS's handshake by then only holds a socket.
 const HANDSHAKE_LIMIT: Duration = Duration::from_secs(10);
+/// Collectors ask about this often.
+const BIND_RETRY: Duration = Duration::from_secs(10);
 
 /// A user's name and groups.
 type Identity = (String, Vec<String>);
@@ -79,36 +81,46 @@ struct Server {
     sampler: Mutex<Sampler>,
 }
 
-/// Listens at the node's address, and on loopback, where collectors with `hostNetwork` ask. The
-/// kubelet listens at all addresses, but those may be public.
-pub async fn listen(address: IpAddr, port: u16) -> anyhow::Result<Vec<TcpListener>> {
-    let own = TcpListener::bind((address, port))
+pub async fn listen(address: IpAddr, port: u16) -> anyhow::Result<TcpListener> {
+    TcpListener::bind((address, port))
         .await
-        .with_context(|| format!("listening on {address}:{port} (--node-ip, --kubelet-port)"))?;
-    let mut listeners = vec![own];
-    // Nodes with loopback addresses share a machine, and none may take another's.
-    if address.is_loopback() {
-        return Ok(listeners);
-    }
-
-    for loopback in [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()] {
-        match TcpListener::bind((loopback, port)).await {
-            Ok(listener) => listeners.push(listener),
-            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                tracing::warn!(%loopback, port, "another program has the node's port on loopback");
-            }
-            Err(error) => tracing::debug!(%error, %loopback, "the machine lacks this address"),
-        }
-    }
-    Ok(listeners)
+        .with_context(|| format!("listening on {address}:{port} (--node-ip, --kubelet-port)"))
 }
 
-pub async fn serve(context: Arc<Context>, listeners: Vec<TcpListener>, tls: ServerTls) {
+/// Serves at the node's address, and on loopback, where collectors with `hostNetwork` ask. The
+/// kubelet listens at all addresses, but those may be public.
+pub async fn serve(context: Arc<Context>, listener: TcpListener, tls: ServerTls) {
     let server = Arc::new(Server { context, tls, sampler: Mutex::default() });
-    join_all(listeners.into_iter().map(|listener| server.clone().accept(listener))).await;
+    // Nodes with loopback addresses share a machine, and none may take another's.
+    let own = listener.local_addr().ok().filter(|own| !own.ip().is_loopback());
+    let loopbacks = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
+    let on_loopback = loopbacks
+        .into_iter()
+        .filter_map(|ip| Some(server.clone().accept_on_loopback(SocketAddr::new(ip, own?.port()))));
+    tokio::join!(server.clone().accept(listener), join_all(on_loopback));
 }
 
 impl Server {
+    /// If another program has the port, such as the kubelet that this agent replaces, it waits until
+    /// that has ended.
+    async fn accept_on_loopback(self: Arc<Self>, address: SocketAddr) {
+        let mut has_warned = false;
+        loop {
+            match TcpListener::bind(address).await {
+                Ok(listener) => return self.accept(listener).await,
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                    if !std::mem::replace(&mut has_warned, true) {
+                        tracing::warn!(%address, "another program has the node's port on loopback");
+                    }
+                    tokio::time::sleep(BIND_RETRY).await;
+                }
+                Err(error) => {
+                    return tracing::debug!(%error, %address, "the machine lacks this address");
+                }
+            }
+        }
+    }
+
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         loop {
             match listener.accept().await {

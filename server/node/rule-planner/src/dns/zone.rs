@@ -44,10 +44,11 @@ impl Zone {
     /// `None` when the name is not the cluster's.
     pub fn answer(&self, cluster: &Cluster, query: &Query) -> Option<Message> {
         let is_forward = self.origin.zone_of(&query.name);
+        let of_node = || records::node_addresses(cluster, &dotted(query.name.iter()));
         let found = if is_forward {
-            self.lookup(cluster, &query.name)
+            self.lookup(cluster, &query.name).or_else(of_node)
         } else if matches!(query.query_type, RecordType::A | RecordType::AAAA)
-            && let Some(addresses) = records::node_addresses(cluster, &dotted(query.name.iter()))
+            && let Some(addresses) = of_node()
         {
             // Other servers may have a node's other records, such as MX.
             Some(addresses)

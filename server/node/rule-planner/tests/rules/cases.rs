@@ -304,10 +304,12 @@ fn the_names_of_nodes_resolve() {
     let mut dataplane = new_dataplane();
     add_node(&mut dataplane, "n1", 1);
     add_node(&mut dataplane, "n2.example", 2);
+    add_node(&mut dataplane, "n3.cluster.local", 3);
     let zone = Zone::new("cluster.local").unwrap();
     for (name, kind, expected) in [
         ("n1.", RecordType::A, Some("No Error: 192.0.2.1")),
         ("N2.Example.", RecordType::A, Some("No Error: 192.0.2.2")),
+        ("n3.cluster.local.", RecordType::A, Some("No Error: 192.0.2.3")),
         ("n1.", RecordType::AAAA, Some("No Error: ")),
         ("2.2.0.192.in-addr.arpa.", RecordType::PTR, Some("No Error: n2.example.")),
         ("n2.example.", RecordType::MX, None),
