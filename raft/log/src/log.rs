@@ -31,6 +31,12 @@ const WRITE_BUFFER_BYTES: usize = 4 << 20;
 /// What the write-ahead log holds beside a batch: the number of the write, and a header.
 const BESIDE_BATCH_BYTES: usize = 30;
 
+/// About what a batch holds for each record beside its bytes: a key, lengths and a checksum.
+const BESIDE_RECORD_BYTES: usize = 24;
+
+/// The room in a batch for the marks that are written with its records.
+const MARKS_BYTES: usize = 128;
+
 /// Called when an append is on disk, or has failed.
 pub type AppendCallback = Box<dyn FnOnce(Result<(), Error>) + Send>;
 
@@ -221,11 +227,12 @@ impl Log {
         for (index, record) in records {
             let last = self.last_index.swap(*index, Ordering::Relaxed);
             assert!(*index > last, "record {index} is appended to a log that ends at {last}");
-            bytes += record.len() as u64;
+            bytes += record.len();
         }
 
         let mut logged = 0;
-        let written = self.write(&mut lock(&self.writes), |batch| {
+        let batch_bytes = bytes + records.len() * BESIDE_RECORD_BYTES;
+        let written = self.write(&mut lock(&self.writes), batch_bytes, |batch| {
             for (index, record) in records {
                 batch.put(key(*index), codec::add_checksum(*index, record));
             }
@@ -236,7 +243,7 @@ impl Log {
         });
         match written {
             Ok(write) => {
-                self.bytes_appended.fetch_add(bytes, Ordering::Relaxed);
+                self.bytes_appended.fetch_add(bytes as u64, Ordering::Relaxed);
                 let index = records.last().map(|(index, _)| *index);
                 lock(&self.unsynced).push(Unsynced { index, write, bytes: logged, done });
             }
@@ -283,11 +290,17 @@ impl Log {
         synced
     }
 
-    /// Writes the batch that `fill` makes, and numbers it.
-    fn write(&self, writes: &mut u64, mut fill: impl FnMut(&mut WriteBatch)) -> Result<u64, Error> {
+    /// Writes the batch that `fill` makes, and numbers it. A batch that outgrows `record_bytes` is
+    /// copied into fresh pages.
+    fn write(
+        &self,
+        writes: &mut u64,
+        record_bytes: usize,
+        mut fill: impl FnMut(&mut WriteBatch),
+    ) -> Result<u64, Error> {
         let number = *writes + 1;
         self.change(|db| {
-            let mut batch = WriteBatch::default();
+            let mut batch = WriteBatch::with_capacity_bytes(record_bytes + MARKS_BYTES);
             fill(&mut batch);
             batch.put(WRITES, codec::add_checksum(0, &number.to_le_bytes()));
             db.write(batch)
@@ -320,7 +333,7 @@ impl Log {
     /// Writes a batch durably, in the time of one sync.
     fn write_through(&self, fill: impl FnMut(&mut WriteBatch)) -> Result<(), Error> {
         let mut writes = lock(&self.writes);
-        let number = self.write(&mut writes, fill)?;
+        let number = self.write(&mut writes, 0, fill)?;
         self.sync_wal()?;
         lock(&self.tail).mark_write(number).map_err(Error::file(&self.directory))
     }
