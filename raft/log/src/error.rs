@@ -93,6 +93,14 @@ impl Error {
         error.get_ref().and_then(|cause| cause.downcast_ref::<Self>()).is_some_and(Self::is_damage)
     }
 
+    /// The table with a damaged block, if a converted error names one.
+    pub fn damaged_table_in(error: &io::Error) -> Option<PathBuf> {
+        let Self::Database(error) = error.get_ref()?.downcast_ref()? else { return None };
+        // RocksDB's text ends with "in PATH offset N size N".
+        let (before, _) = error.as_ref().rsplit_once(".sst offset ")?;
+        Some(PathBuf::from(format!("{}.sst", before.rsplit_once(" in ")?.1)))
+    }
+
     /// A copy, for several callers that wait for one operation.
     pub(crate) fn duplicate(&self) -> Self {
         match self {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rocksdb::{DB, Direction, IteratorMode};
 
 use crate::database::uncached_reads;
-use crate::state::open_checkpoint;
+use crate::state::{open_checkpoint, open_tables};
 use crate::state_format::{FAMILIES, check_record, family, hash_contribution, read_applied_mark};
 use crate::{Error, StateStore};
 
@@ -73,6 +73,20 @@ impl StateStore {
             Err(_) if !Arc::ptr_eq(&db, &self.db()) => Ok(ScanStep { bytes: 0, is_last: true }),
             scanned => scanned,
         }
+    }
+
+    /// Opens the state's files once more, as a start would. A scan does not read a table's index,
+    /// properties or footer, because the open database has them in memory. Blocks.
+    ///
+    /// # Errors
+    /// When one of these is damaged, or cannot be read.
+    pub fn check_opening(&self) -> Result<(), Error> {
+        let db = self.db();
+        // A file that a compaction has removed meanwhile would count as lost.
+        db.disable_file_deletions()?;
+        let opened = open_tables(db.path());
+        db.enable_file_deletions()?;
+        opened
     }
 }
 
@@ -266,5 +280,43 @@ mod tests {
         assert!(error.is_damage(), "{error}");
         // The state shares the file with its checkpoint.
         assert!(through(|position| store.scan(position, 5000)).is_err());
+    }
+
+    #[test]
+    fn damage_to_the_properties_of_an_open_table_is_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = filled(directory.path(), 50);
+        store.check_opening().unwrap();
+
+        let files = fs::read_dir(store.directory().unwrap()).unwrap();
+        let files = files.map(|entry| entry.unwrap().path());
+        let table = files.filter(|path| path.extension().is_some_and(|end| end == "sst")).max();
+        let table = table.unwrap();
+        let mut bytes = fs::read(&table).unwrap();
+        // The footer and the list of meta blocks take less than this.
+        let at = bytes.len() - 300;
+        bytes[at] ^= 1;
+        fs::write(&table, bytes).unwrap();
+        through(|position| store.scan(position, 5000)).unwrap();
+        assert!(store.check_opening().unwrap_err().is_damage());
+    }
+
+    #[test]
+    fn flushes_and_merges_are_no_damage() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = filled(directory.path(), 0);
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                // Several times the number of tables at which they are merged.
+                for index in 1..=50 {
+                    let applied = LastApplied { index, ..LastApplied::default() };
+                    store.write(&StateDelta::default(), &applied).unwrap();
+                    store.flush().unwrap();
+                }
+            });
+            while !writer.is_finished() {
+                store.check_opening().unwrap();
+            }
+        });
     }
 }

@@ -44,6 +44,12 @@ const BESIDE_VERSION_BYTES: usize = 512;
 /// The tombstones of bulk deletions are written in batches of this size, a fraction of a memtable.
 const TOMBSTONE_BATCH_BYTES: usize = 1 << 20;
 
+/// A compaction sorts this many deletions at a time: a megabyte, and about what fills a memtable.
+const SORTED_DELETIONS: usize = 64 << 10;
+
+/// It writes them in batches of this many, because apply waits for each.
+const BATCH_DELETIONS: usize = 1000;
+
 /// Versions are read in long runs, and neighbors are alike: large blocks compress to a fraction,
 /// in less time.
 const VERSION_BLOCK_BYTES: usize = 32 << 10;
@@ -386,25 +392,26 @@ impl StateStore {
         let to = to.min(read_applied_mark(&db)?.scalars.compacted);
         let from = db.get_cf(meta, CLEARED)?.and_then(|bytes| number(&bytes)).unwrap_or(0);
 
-        let mut batch = WriteBatch::default();
-        let first = version_key(RevisionKey { revision: from, sub: 0 });
-        for item in db.iterator_cf(versions, IteratorMode::From(&first, Direction::Forward)) {
-            let (key, stored) = item?;
-            let Some(at) = parse_version_key(&key).filter(|at| at.revision <= to) else { break };
-            let record = read_record::<&[u8]>(at, &stored)?;
-            if let Some(previous) = record.previous {
-                batch.delete_cf(versions, version_key(previous));
-            }
+        let mut obsolete = Vec::new();
+        let mut rows = db.raw_iterator_cf(versions);
+        rows.seek(version_key(RevisionKey { revision: from, sub: 0 }));
+        while let Some((key, stored)) = rows.item()
+            && let Some(at) = parse_version_key(key).filter(|at| at.revision <= to)
+        {
+            let record = read_record::<&[u8]>(at, stored)?;
+            obsolete.extend(record.previous);
             if record.payload.is_none() && at.revision < to {
-                batch.delete_cf(versions, version_key(at));
+                obsolete.push(at);
             }
-            if batch.len() >= 1000 {
-                db.write_opt(std::mem::take(&mut batch), &unlogged())?;
+            if obsolete.len() >= SORTED_DELETIONS {
+                delete_versions(&db, &mut obsolete)?;
             }
+            rows.next();
         }
+        rows.status()?;
 
-        batch.put_cf(meta, CLEARED, to.max(from).to_be_bytes());
-        Ok(db.write_opt(batch, &unlogged())?)
+        delete_versions(&db, &mut obsolete)?;
+        Ok(db.put_cf_opt(meta, CLEARED, to.max(from).to_be_bytes(), &unlogged())?)
     }
 
     /// Frees the disk space of the history's changes up to its floor, where that is cheap. With
@@ -558,9 +565,18 @@ pub(crate) fn open_checkpoint(path: &Path) -> Result<DB, Error> {
     Ok(open_read_only(path, &options())?.0)
 }
 
-fn open_read_only(path: &Path, options: &Options) -> Result<(DB, Loss), Error> {
+/// Opens all tables of a database, and closes them again.
+pub(crate) fn open_tables(path: &Path) -> Result<(), Error> {
+    open_files(path, &options()).map(drop)
+}
+
+fn open_files(path: &Path, options: &Options) -> Result<DB, Error> {
     wal::check_record_types(path)?;
-    let db = DB::open_cf_for_read_only(options, path, FAMILIES, false)?;
+    Ok(DB::open_cf_for_read_only(options, path, FAMILIES, false)?)
+}
+
+fn open_read_only(path: &Path, options: &Options) -> Result<(DB, Loss), Error> {
+    let db = open_files(path, options)?;
     let loss = Loss::read(&db, "the snapshot")?.ok_or_else(|| Error::Damaged {
         what: "the snapshot",
         detail: "it has no format version".to_owned(),
@@ -579,6 +595,20 @@ fn put_version(
         version_key(at),
         codec::encode_with_checksum(at.revision, record, encoded_size(record)),
     );
+}
+
+/// Deletes versions in ascending order, and empties the list. So a version never outlasts a later
+/// one that names it, and the memtable need not search for the place of each.
+fn delete_versions(db: &DB, obsolete: &mut Vec<RevisionKey>) -> Result<(), Error> {
+    let versions = family(db, VERSIONS);
+    obsolete.sort_unstable();
+    for keys in obsolete.chunks(BATCH_DELETIONS) {
+        let mut batch = WriteBatch::default();
+        keys.iter().for_each(|at| batch.delete_cf(versions, version_key(*at)));
+        db.write_opt(batch, &unlogged())?;
+    }
+    obsolete.clear();
+    Ok(())
 }
 
 /// Removes what a crash has left of a bulk deletion. The log still has its entry.

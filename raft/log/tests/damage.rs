@@ -338,3 +338,20 @@ fn run(faults: usize) {
 fn a_thousand_faults_are_detected_or_harmless() {
     run(FAULTS);
 }
+
+#[test]
+fn the_error_of_a_damaged_block_names_its_table() {
+    let directory = tempfile::tempdir().unwrap();
+    let root = directory.path().join("state");
+    fill_state(&root, &directory.path().join("checkpoint"));
+    let mut tables = Vec::new();
+    files(&root, &mut tables);
+    tables.retain(|path| path.extension().is_some_and(|it| it == "sst"));
+    let table = tables.into_iter().max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    let mut bytes = fs::read(&table).unwrap();
+    bytes[10] ^= 1;
+    fs::write(&table, bytes).unwrap();
+
+    let error = StateStore::open(&root, Arc::new(TestKeyring)).err().unwrap();
+    assert_eq!(raft_log::Error::damaged_table_in(&error.into()), Some(table));
+}

@@ -108,6 +108,9 @@ impl Scrubber {
         self.check_wal(run_blocking(move || state.directory()).await?).await?;
 
         let state = database.clone();
+        run_blocking(move || state.check_opening()).await?;
+
+        let state = database.clone();
         let mut position = raft_log::ScanPosition::default();
         self.read_pieces(move || {
             state.scan(&mut position, PIECE_BYTES).map(|piece| (piece.bytes, piece.is_last))

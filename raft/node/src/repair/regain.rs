@@ -2,7 +2,8 @@
 //! nor campaigns, confirms no read and reports no hash meanwhile. It needs no leader for it.
 
 use std::io;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -145,7 +146,16 @@ impl Regain<'_> {
         self.workspace.clear().await?;
         let snapshots = self.snapshots();
         let path = self.workspace.checkpoint();
-        run_blocking(move || link_latest(&snapshots, &path)).await?;
+        let damaged = self.stateless.damaged_table.clone();
+        run_blocking(move || {
+            link_latest(&snapshots, &path)?;
+            // Reading it up to the same damage would keep the others waiting.
+            if damaged.is_some_and(|table| has_link(&path, &table)) {
+                return Err(io::Error::other("it shares the damaged table"));
+            }
+            Ok(())
+        })
+        .await?;
         self.own_position().await?;
         self.replace_state().await
     }
@@ -208,5 +218,31 @@ impl Regain<'_> {
 
     fn snapshots(&self) -> PathBuf {
         self.config.data_dir.join("snapshots")
+    }
+}
+
+/// Whether a directory has a hard link to a file, under the file's name.
+fn has_link(directory: &Path, file: &Path) -> bool {
+    let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
+    let link = file.file_name().and_then(|name| inode(&directory.join(name)));
+    link.is_some() && link == inode(file)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_table_of_the_same_name_is_not_the_damaged_one() {
+        let [state, snapshot] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let tables = ["shared.sst", "other.sst", "later.sst"].map(|name| state.path().join(name));
+        for table in &tables {
+            fs::write(table, "").unwrap();
+        }
+        fs::hard_link(&tables[0], snapshot.path().join("shared.sst")).unwrap();
+        fs::write(snapshot.path().join("other.sst"), "").unwrap();
+        assert_eq!(tables.map(|table| has_link(snapshot.path(), &table)), [true, false, false]);
     }
 }

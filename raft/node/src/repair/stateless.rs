@@ -2,6 +2,7 @@
 //! identity are sound. It has forgotten no promise, so it keeps its id.
 
 use std::io;
+use std::path::PathBuf;
 
 use planted_bugs::planted;
 use raft_log::{DataDirectory, Identity, Standing};
@@ -19,6 +20,8 @@ const READ_BYTES: usize = 4 << 20;
 pub(crate) struct Stateless {
     /// What is wrong with the state.
     pub(crate) why: String,
+    /// The table that has the damage, if that is known.
+    pub(crate) damaged_table: Option<PathBuf>,
     pub(crate) identity: Identity,
     /// The latest that this member knows.
     pub(crate) membership: StoredMembership,
@@ -38,7 +41,7 @@ impl Stateless {
         config: &NodeConfig,
         lock: Option<DataDirectory>,
         log: LogDisk,
-        why: &str,
+        damage: &io::Error,
     ) -> io::Result<Option<Self>> {
         let directory = &config.data_dir;
         let (Some(identity), Some(standing)) =
@@ -63,9 +66,16 @@ impl Stateless {
         let membership =
             logged.map_or(applied.last_membership, |logged| StoredMembership::new(None, logged));
 
-        let why = why.to_owned();
-        let metadata = standing.metadata();
-        Ok(Some(Self { why, identity, membership, metadata, entries_min, log, _lock: lock }))
+        Ok(Some(Self {
+            why: damage.to_string(),
+            damaged_table: raft_log::Error::damaged_table_in(damage),
+            identity,
+            membership,
+            metadata: standing.metadata(),
+            entries_min,
+            log,
+            _lock: lock,
+        }))
     }
 
     /// Makes the vote and the log fit a state that ends with the committed entry `last`, as a leader

@@ -156,10 +156,9 @@ pub(crate) async fn open(
             Ok(opened) => opened,
             Err(error) if raft_log::Error::is_damage_in(&error) => {
                 drop((database, held));
-                let why = error.to_string();
-                return Err(match Stateless::of(&config, lock, disk, &why)? {
+                return Err(match Stateless::of(&config, lock, disk, &error)? {
                     Some(stateless) => OpenError::Stateless(Box::new(stateless)),
-                    None => OpenError::Fenced(why),
+                    None => OpenError::Fenced(error.to_string()),
                 });
             }
             Err(error) => return Err(error.into()),
