@@ -121,7 +121,8 @@ pub(super) async fn delete(
     options: &DeleteOptions,
 ) -> Result<(Deleted, Vec<String>), Status> {
     let context = &Context { dry_run: context.dry_run || options.dry_run, ..context.clone() };
-    let deleted = retry::on_conflict(api, context, name, |entry| {
+    let is_pinned = options.resource_version.is_some();
+    let deleted = retry::on_conflict(api, context, name, is_pinned, |entry| {
         try_delete(api, context, name, entry, options)
     })
     .await;

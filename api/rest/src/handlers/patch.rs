@@ -308,6 +308,12 @@ async fn try_run(
         make: &make,
         tracked: matches!(patch, Patch::Apply { .. }),
         is_patch: sender == Sender::Client,
+        is_pinned: match patch {
+            Patch::Json(_) => false,
+            Patch::Merge(body) | Patch::Strategic(body) | Patch::Apply { config: body, .. } => {
+                update::named_version(body).is_some()
+            }
+        },
     };
     let mut written = update::try_run(api, context, name, change, &versions)
         .await

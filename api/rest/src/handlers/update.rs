@@ -44,6 +44,8 @@ pub(crate) struct Change<'a> {
     /// Whether a client patches the object. Another uid is an invalid change then, and a failed
     /// precondition in all other updates, as in Kubernetes.
     pub(crate) is_patch: bool,
+    /// Whether the client is known to have named a `resourceVersion`.
+    pub(crate) is_pinned: bool,
 }
 
 impl<'a> Change<'a> {
@@ -52,7 +54,7 @@ impl<'a> Change<'a> {
         subresource: &'a str,
         make: &'a (dyn Fn(&Value) -> Result<Value, Status> + Send + Sync),
     ) -> Self {
-        Self { subresource, make, tracked: false, is_patch: false }
+        Self { subresource, make, tracked: false, is_patch: false, is_pinned: false }
     }
 }
 
@@ -79,11 +81,10 @@ pub(crate) async fn replace(
     let kind = context.kind;
     check_name_and_namespace(context, name, &object)?;
 
-    let version = object["metadata"]["resourceVersion"].as_str();
-    let pinned = version.is_some_and(|version| !version.is_empty() && version != "0");
+    let is_pinned = named_version(&object).is_some();
     // A missing object is not found, or created, whatever its resourceVersion.
     let make = |_: &Value| {
-        if pinned || kind.strategy.unconditional_update {
+        if is_pinned || kind.strategy.unconditional_update {
             Ok(object.clone())
         } else {
             Err(unversioned(kind, name))
@@ -91,7 +92,7 @@ pub(crate) async fn replace(
     };
 
     let creates = kind.strategy.create_on_update && subresource.is_empty();
-    let change = Change::new(subresource, &make);
+    let change = Change { is_pinned, ..Change::new(subresource, &make) };
     match try_run(api, context, name, change, &Versions::of(context)).await {
         Err(WriteError::Refused(Refusal::NotFound)) if creates => {
             crate::authorization::check_creation(api, context, name).await?;
@@ -99,6 +100,11 @@ pub(crate) async fn replace(
         }
         other => other.map_err(|error| error.status(kind, name)),
     }
+}
+
+/// The `resourceVersion` that an object or a patch makes a precondition.
+pub(crate) fn named_version(object: &Value) -> Option<&str> {
+    object["metadata"]["resourceVersion"].as_str().filter(|version| !matches!(*version, "" | "0"))
 }
 
 fn unversioned(kind: &Kind, name: &str) -> Status {
@@ -139,7 +145,7 @@ pub(super) async fn try_run(
         let tried = update.attempt(entry, &mut warnings).await;
         tried.map_err(|failure| failure.with_warnings(warnings))
     };
-    retry::on_conflict(api, context, name, attempt).await
+    retry::on_conflict(api, context, name, change.is_pinned, attempt).await
 }
 
 /// What all attempts of one update share.
@@ -517,6 +523,7 @@ fn check_preconditions(
     new: &Value,
     is_patch: bool,
 ) -> Result<(), Status> {
+    let version = named_version(new);
     let new = &new["metadata"];
     let old = &old["metadata"];
     if !is_patch
@@ -530,10 +537,8 @@ fn check_preconditions(
         return Err(Status::conflict(context.kind, name, &why));
     }
 
-    match new["resourceVersion"].as_str() {
-        Some(version)
-            if !version.is_empty() && version != "0" && old["resourceVersion"] != version =>
-        {
+    match version {
+        Some(version) if old["resourceVersion"] != version => {
             Err(Status::modified(context.kind, name))
         }
         _ => Ok(()),

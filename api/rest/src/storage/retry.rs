@@ -6,7 +6,8 @@
 //! is given only when a quorum knows no newer revision of the object.
 //!
 //! A write that loses a conflict is repeated until its deadline, in turns with the others that have
-//! lost one: see [`conflict_queue`](super::conflict_queue). A first attempt never waits.
+//! lost one: see [`conflict_queue`](super::conflict_queue). A first attempt never waits, and nor
+//! does a write that names a revision.
 
 use std::sync::Arc;
 
@@ -27,11 +28,13 @@ pub(crate) enum AnswerBasis {
     Snapshot,
 }
 
-/// Calls `once` with the object until it succeeds, or fails for good.
+/// Calls `once` with the object until it succeeds, or fails for good. With `is_pinned` the write
+/// names a revision, so the attempt after a conflict only words its refusal.
 pub(crate) async fn on_conflict<T, F>(
     api: &Api,
     context: &Context,
     name: &str,
+    is_pinned: bool,
     once: impl Fn(Arc<Entry>) -> F,
 ) -> Result<T, WriteError>
 where
@@ -62,7 +65,7 @@ where
         };
         let Some(level) = newer_state_needed(&tried, is_first) else { return answer(tried) };
         is_first = false;
-        if place.is_none() && matches!(level, ReadLevel::AtLeast(_)) {
+        if place.is_none() && !is_pinned && matches!(level, ReadLevel::AtLeast(_)) {
             place = api.conflict_queues.join(&*api.store, &key, context.deadline);
         }
 

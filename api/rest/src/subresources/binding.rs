@@ -93,7 +93,7 @@ async fn apply_binding(
             write::put(api, context, name, Expect::At(entry.mod_revision), &encoded).await?;
         Ok((revision, AnswerBasis::Committed))
     };
-    retry::on_conflict(api, context, name, once)
+    retry::on_conflict(api, context, name, false, once)
         .await
         .map_err(|error| error.status(context.kind, name))
 }

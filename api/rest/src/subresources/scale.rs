@@ -79,7 +79,7 @@ async fn write(
         *dropped.lock() = warnings;
         Ok(new)
     };
-    let change = Change { subresource: "scale", make: &make, tracked: true, is_patch: false };
+    let change = Change { tracked: true, ..Change::new("scale", &make) };
     let mut written = update::run(api, context, name, change).await?;
     written.warnings.splice(0..0, dropped.into_inner());
     Ok(written)

@@ -193,6 +193,30 @@ async fn busy_writers_at_three_masters_all_get_their_share() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_that_names_a_revision_gets_its_conflict_without_a_turn() {
+    // The patches of these clients would take until after the deadline.
+    let (server, _) = &masters(&[50], Duration::from_secs(2)).await[0];
+    let read = server.get(MAP).await.ok();
+    let version = &read["metadata"]["resourceVersion"];
+    let changed = json!({"metadata": read["metadata"], "data": {"a": "b"}});
+    let pinned_patch = json!({"metadata": {"resourceVersion": version}, "data": {"a": "c"}});
+    let precondition = json!({"preconditions": {"resourceVersion": version}});
+
+    let client = |number: usize| async move { patch(server, &format!("k{number}"), 0).await };
+    let pinned = async {
+        // They begin after the patches, and before the first of those is applied.
+        sleep(Duration::from_millis(10)).await;
+        tokio::join!(
+            server.put(MAP, &changed),
+            server.patch(MAP, "application/merge-patch+json", &pinned_patch),
+            server.delete(MAP, &precondition),
+        )
+    };
+    let (_, (put, patched, deleted)) = tokio::join!(join_all((0..200).map(client)), pinned);
+    assert_eq!([put.code, patched.code, deleted.code], [StatusCode::CONFLICT; 3]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_stalled_attempt_does_not_hold_its_turn() {
     let (server, master) = &masters(&[0], TIMEOUT).await[0];
     // Eight first attempts, and then the first one that has a turn.
