@@ -192,6 +192,37 @@ async fn pages_of_an_old_range_count_the_rest_and_load_only_their_keys() {
     }
 }
 
+#[tokio::test]
+async fn a_cut_read_of_deleted_keys_walks_few_beyond_its_end() {
+    const KEYS: usize = 400;
+    const FITTING: usize = 100;
+    const VALUE_BYTES: usize = 20_000;
+    let store = Solo::new();
+    let write = async |number: usize, action: Action| {
+        let key = format!("/registry/core/pods/default/{number:04}").into();
+        let command = ObjectCommand { key, epoch: None, expect: Expect::Any, action };
+        store.propose(vec![Command::Object(command)], soon()).await.unwrap();
+    };
+    // The first keys are the last on the disk.
+    for number in (0..KEYS).rev() {
+        write(number, Action::Put(Payload::Opaque(vec![0; VALUE_BYTES].into()))).await;
+    }
+    let then = store.snapshot();
+    for number in 0..KEYS {
+        write(number, Action::Delete).await;
+    }
+    store.drop_old();
+    store.drop_old();
+
+    let all = PastRead::of(KeyRange::ALL, then.revision());
+    let read = PastRead { bytes_max: FITTING * VALUE_BYTES, ..all };
+    let past = store.read_past(read, soon()).await.unwrap();
+    assert!(past.snapshot.between(&KeyRange::ALL).eq(then.between(&KeyRange::ALL).take(FITTING)));
+    // A deletion and a value for each key, and one more sample. All deletions would be 400.
+    let versions = store.versions_read();
+    assert!(versions <= 2 * FITTING * 5 / 4, "{versions}");
+}
+
 #[test]
 fn a_walk_returns_the_first_keys_in_any_order_of_their_versions() {
     const KEYS: u64 = 50;

@@ -17,6 +17,9 @@ const WALK_VERSIONS_MAX: usize = 32 << 10;
 const WALK_BYTES_MAX: usize = 32 << 20;
 /// Near its limit, a read still loads up to this much at a time.
 const WALK_BYTES_MIN: usize = 1 << 20;
+/// The size of a deleted key's value is unknown, so a read with such keys first loads this many.
+/// They tell the mean size, and even the largest fit into one walk.
+const SAMPLED_VERSIONS: usize = 16;
 
 impl WatchCache {
     /// The whole state at exactly this revision.
@@ -42,17 +45,15 @@ impl WatchCache {
         }
 
         let mut state = PastState::whole(snapshot);
-        if let Some(mut events) = self.events_to_undo(read, state.snapshot.revision()) {
-            if let Some(end) = end_of_wanted(read, &state.snapshot) {
-                let deleted = events.iter().filter(|event| event.deleted).count();
-                let created = events.iter().filter(|event| event.previous.is_none()).count();
-                state.count = Some(state.snapshot.count_between(&read.keys) + deleted - created);
-                events.retain(|event| *event.entry.key < *end);
-            }
+        let end = end_of_wanted(read, &state.snapshot);
+        if let Some(Undo { events, deleted, created }) =
+            self.events_to_undo(read, end.as_deref(), state.snapshot.revision())
+        {
+            state.count = end.map(|_| state.snapshot.count_between(&read.keys) + deleted - created);
             let kept = usize::from(planted!(ExactReadOffByOne));
             events.iter().skip(kept).rev().for_each(|event| state.snapshot.undo(event));
         } else {
-            self.load_old_versions(read, &mut state).await.map_err(|error| match error {
+            self.load_old_versions(read, end, &mut state).await.map_err(|error| match error {
                 WatchError::Compacted { floor, .. } => ReadError::Compacted { requested, floor },
                 WatchError::Stopping(reason) => ReadError::Stopping(reason),
             })?;
@@ -61,39 +62,51 @@ impl WatchCache {
         Ok(state)
     }
 
-    /// The events of a read's keys up to `latest`; `None` when the ring does not reach back to its
-    /// revision.
-    fn events_to_undo(&self, read: &PastRead, latest: Revision) -> Option<Vec<Event>> {
+    /// The events of a read's keys before `end`, up to `latest`; `None` when the ring does not reach
+    /// back to its revision.
+    fn events_to_undo(
+        &self,
+        read: &PastRead,
+        end: Option<&[u8]>,
+        latest: Revision,
+    ) -> Option<Undo> {
         let ring = self.ring.read().unwrap_or_else(PoisonError::into_inner);
         let events = ring.after(b"", read.revision)?.take_while(|event| event.revision <= latest);
-        Some(events.filter(|event| read.keys.contains(&event.entry.key)).cloned().collect())
+        let mut undo = Undo::default();
+        for event in events.filter(|event| read.keys.contains(&event.entry.key)) {
+            undo.deleted += usize::from(event.deleted);
+            undo.created += usize::from(event.previous.is_none());
+            if end.is_none_or(|end| *event.entry.key < *end) {
+                undo.events.push(event.clone());
+            }
+        }
+        Some(undo)
     }
 
     /// Sets a read's keys back to their stored versions.
     async fn load_old_versions(
         &self,
         read: &PastRead,
+        end: Option<Bytes>,
         state: &mut PastState,
     ) -> Result<(), WatchError> {
         let revision = read.revision;
-        let changed = self.changed_keys(read, &state.snapshot).await?;
+        let changed = self.changed_keys(read, end, &state.snapshot).await?;
         state.count = Some(changed.count);
         changed.created.into_iter().for_each(|key| state.snapshot.remove(&key));
 
         let mut rest = &changed.later_versions[..];
-        let mut versions_max = WALK_VERSIONS_MAX;
+        let mut versions_max =
+            if changed.has_deleted { SAMPLED_VERSIONS } else { WALK_VERSIONS_MAX };
         while !rest.is_empty() {
             let room = read.bytes_max.saturating_sub(state.loaded_bytes);
             let bytes_max = room.clamp(WALK_BYTES_MIN, WALK_BYTES_MAX);
             let page = first_versions(&rest[..rest.len().min(versions_max)], bytes_max);
-            let asked = page.len();
             let Some(versions) = self.history.versions_at(page, revision, bytes_max).await? else {
                 return Err(self.compacted(revision).await);
             };
 
-            // If the old versions are larger than expected, the walks of the others were in vain.
-            let fitting = if versions.len() < asked { versions.len() } else { versions_max };
-            versions_max = (2 * fitting).min(WALK_VERSIONS_MAX);
+            let (count, loaded_before) = (versions.len(), state.loaded_bytes);
             for (at, record) in versions {
                 let failed = || {
                     WatchError::Stopping(format!(
@@ -111,6 +124,12 @@ impl WatchCache {
                     return Ok(());
                 }
             }
+
+            // If old versions are larger than expected, the walks of those that do not fit are in
+            // vain. So the next ones are taken to be like these.
+            let room = read.bytes_max.saturating_sub(state.loaded_bytes).min(WALK_BYTES_MAX);
+            let fitting = room * count / (state.loaded_bytes - loaded_before).max(1);
+            versions_max = (fitting + 1).clamp(SAMPLED_VERSIONS, WALK_VERSIONS_MAX);
         }
         Ok(())
     }
@@ -120,9 +139,10 @@ impl WatchCache {
     async fn changed_keys(
         &self,
         read: &PastRead,
+        end: Option<Bytes>,
         latest: &Snapshot,
     ) -> Result<ChangedKeys, WatchError> {
-        let Some(end) = end_of_wanted(read, latest) else {
+        let Some(end) = end else {
             return Ok(ChangedKeys::find(read, latest, &self.later_versions(read, latest).await?));
         };
         let before = |end: &Bytes| {
@@ -188,6 +208,16 @@ impl WatchCache {
     }
 }
 
+/// The later events of a read's keys.
+#[derive(Default)]
+struct Undo {
+    /// Those of the keys up to its limit.
+    events: Vec<Event>,
+    /// The numbers of deletions and of creations, regardless of the limit.
+    deleted: usize,
+    created: usize,
+}
+
 /// A key of a read's range that is beyond its limit; `None` when the live keys show none.
 fn end_of_wanted(read: &PastRead, latest: &Snapshot) -> Option<Bytes> {
     if read.limit == usize::MAX {
@@ -230,6 +260,8 @@ struct ChangedKeys {
     created: Vec<Arc<[u8]>>,
     /// The keys that were updated or deleted.
     later_versions: Vec<ExpectedVersion>,
+    /// Whether one of those is not live.
+    has_deleted: bool,
     /// The number of keys that the range had, changed or not, and regardless of the limit.
     count: usize,
 }
@@ -246,6 +278,7 @@ impl ChangedKeys {
                 indexed.next_if(|(key, _)| live.peek().is_none_or(|entry| *key <= entry.key));
             let version = if let Some((key, at)) = next_indexed {
                 let entry = live.next_if(|entry| entry.key == *key);
+                changed.has_deleted |= is_wanted && entry.is_none();
                 let bytes = key.len() + entry.map_or(0, |entry| entry.value_len());
                 ExpectedVersion { later: *at, bytes }
             } else {
