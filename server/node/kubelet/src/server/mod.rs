@@ -94,33 +94,36 @@ pub async fn serve(context: Arc<Context>, listener: TcpListener, tls: ServerTls)
     // Nodes with loopback addresses share a machine, and none may take another's.
     let own = listener.local_addr().ok().filter(|own| !own.ip().is_loopback());
     let loopbacks = [IpAddr::from(Ipv4Addr::LOCALHOST), Ipv6Addr::LOCALHOST.into()];
-    let on_loopback = loopbacks
-        .into_iter()
-        .filter_map(|ip| Some(server.clone().accept_on_loopback(SocketAddr::new(ip, own?.port()))));
+    let mut on_loopback = Vec::new();
+    for address in loopbacks.into_iter().filter_map(|ip| Some(SocketAddr::new(ip, own?.port()))) {
+        let server = server.clone();
+        on_loopback.push(async move {
+            if let Some(listener) = bind_when_free(address).await {
+                server.accept(listener).await;
+            }
+        });
+    }
     tokio::join!(server.clone().accept(listener), join_all(on_loopback));
 }
 
-impl Server {
-    /// If another program has the port, such as the kubelet that this agent replaces, it waits until
-    /// that has ended.
-    async fn accept_on_loopback(self: Arc<Self>, address: SocketAddr) {
-        let mut has_warned = false;
-        loop {
-            match TcpListener::bind(address).await {
-                Ok(listener) => return self.accept(listener).await,
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
-                    if !std::mem::replace(&mut has_warned, true) {
-                        tracing::warn!(%address, "another program has the node's port on loopback");
-                    }
-                    tokio::time::sleep(BIND_RETRY).await;
+/// Waits while another program has the port, such as the kubelet that this agent replaces. `None`
+/// when the machine lacks the address.
+async fn bind_when_free(address: SocketAddr) -> Option<TcpListener> {
+    let mut has_warned = false;
+    loop {
+        match TcpListener::bind(address).await {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                if !std::mem::replace(&mut has_warned, true) {
+                    tracing::warn!(%address, "another program has the node's port on loopback");
                 }
-                Err(error) => {
-                    return tracing::debug!(%error, %address, "the machine lacks this address");
-                }
+                tokio::time::sleep(BIND_RETRY).await;
             }
+            bound => return bound.inspect_err(|error| tracing::debug!(%error, %address)).ok(),
         }
     }
+}
 
+impl Server {
     async fn accept(self: Arc<Self>, listener: TcpListener) {
         loop {
             match listener.accept().await {
@@ -275,5 +278,21 @@ impl Server {
         }
         typed!(PodList { api_version: "v1", kind: "PodList", metadata: {}, items: pods })
             .into_json()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_taken_port_is_bound_once_it_is_free() {
+        // No other test has this address, so none takes the port in between.
+        let other = TcpListener::bind("127.0.102.50:0").await.unwrap();
+        let address = other.local_addr().unwrap();
+        let mut bound = std::pin::pin!(bind_when_free(address));
+        assert!(tokio::time::timeout(3 * BIND_RETRY, &mut bound).await.is_err());
+        drop(other);
+        assert_eq!(bound.await.unwrap().local_addr().unwrap(), address);
     }
 }
