@@ -71,11 +71,11 @@ func countAll(keys func(*system) keySet) func(*system) task {
 }
 
 // readInPages reads all pages at the revision of the first, as kube-apiserver does.
-func readInPages(keys func(*system) keySet) func(*system) task {
+func readInPages(keys func(*system) version) func(*system) task {
 	return func(s *system) task {
 		k := keys(s)
 		return func(worker, _ int) error {
-			request := prefixRange(k.prefix)
+			request := k.all()
 			request.Limit = pageSize
 			for count := 0; ; {
 				page, err := s.store(worker).Range(background, request)
@@ -92,11 +92,24 @@ func readInPages(keys func(*system) keySet) func(*system) task {
 	}
 }
 
+// readFirstPages reads at ever another revision of the first third of the keys' overwriting, because Trireme keeps a revision's count.
+func readFirstPages(keys func(*system) version) func(*system) task {
+	return func(s *system) task {
+		v := keys(s)
+		return func(worker, _ int) error {
+			request := v.all()
+			request.Limit = pageSize
+			request.Revision += int64(unique() % (1 + v.count/keysPerTxn/3))
+			return s.store(worker).read(request, min(v.count, pageSize))
+		}
+	}
+}
+
 func rangeShapes() []shape {
 	keys := filledKeys(100_000, valueBytes)
 	now := latest(keys)
 	whole := busy("all of 100,000", 1, readAll(now, nil))
-	paged := busy("all in pages of 500", 1, readInPages(keys))
+	paged := busy("all in pages of 500", 1, readInPages(now))
 	return []shape{
 		busy("100 keys", 8, readSome(now, 100)),
 		whole,
@@ -130,26 +143,32 @@ func historyShapes() []shape {
 		return old
 	}
 	// Each key has one later version, and these are in a random order.
-	old := once(func(s *system) version { return overwrite(s, shuffled(keys(s).count)) })
+	// Watches get a new history for each run, because Trireme keeps the keys of one that it has scanned.
+	fresh := func(s *system) version { return overwrite(s, shuffled(keys(s).count)) }
+	old := once(fresh)
 	oldAtRandom := once(func(s *system) version {
 		old(s)
 		return overwrite(s, nil)
 	})
+	whole := busy("old range of 30,000", 1, readAll(old, nil))
+	paged := busy("old range in pages of 500", 1, readInPages(old))
 	return []shape{
 		busy("old get", 8, readSome(old, 1)),
 		busy("old range of 100", 8, readSome(old, 100)),
-		busy("old first 500", 1, readAll(old, &pb.RangeRequest{Limit: pageSize})),
-		busy("old range of 30,000", 1, readAll(old, nil)),
+		busy("old first 500", 1, readFirstPages(old)),
+		whole,
+		paged,
+		{name: "old range in pages of 500, beside one read", run: paged.run, baseline: whole.run},
 		{name: "one watch catches up on 30,000 changes (an event)", run: func(s *system) measurement {
-			v := old(s)
+			v := fresh(s)
 			events := newEventCounter()
 			defer events.close()
 			request := &pb.WatchCreateRequest{Key: []byte(v.prefix), RangeEnd: prefixEnd(v.prefix), StartRevision: v.revision + 1}
 			return s.measure(func() load { return batch(v.count, s.store(atLeader).watchUntil(events, v.count, request)) })
 		}},
-		resumeWatches(old, 1),
-		resumeWatches(old, 10),
-		resumeWatchesBesideWriter(old),
+		resumeWatches(fresh, 1),
+		resumeWatches(fresh, 10),
+		resumeWatchesBesideWriter(fresh),
 		busy("old range of 30,000, written at random", 1, readAll(oldAtRandom, nil)),
 		busy("update at random by transactions of 100 (a key)", fillWorkers, func(s *system) task {
 			return keys(s).writer(s, shuffled(keys(s).count))
