@@ -188,7 +188,7 @@ pub trait Cursor: Send {
     /// Makes a wait for events also end every few seconds while the store's revision moves on.
     fn enable_progress(&mut self) {}
 
-    /// Lets the cursor read less from disk: it may leave out the events outside of `keys`, which
+    /// Lets the cursor read less: it may leave out the events outside of `keys`, which
     /// must all have its prefix. Unless `with_previous` is set, it may also leave out
     /// [`Event::previous`], and the last value of a deleted key.
     fn narrow(&mut self, _keys: KeyRange, _with_previous: bool) {}

@@ -193,6 +193,59 @@ async fn pages_of_an_old_range_count_the_rest_and_load_only_their_keys() {
 }
 
 #[tokio::test]
+async fn a_watch_of_one_key_gets_its_events_without_a_scan_of_the_ring() {
+    let store = Solo::new();
+    let key = |name: &str| format!("/registry/core/pods/default/{name}");
+    for round in 0..50 {
+        // A scan would yield the events of `quiet-neighbor` too, which has `quiet` as its prefix.
+        let names = [("busy", 1), ("quiet", 20), ("quiet-neighbor", 1), ("once", 50), ("again", 7)];
+        for (name, _) in names.into_iter().filter(|(_, every)| round % every == 0) {
+            put(&store, &key(name)).await;
+        }
+        if round % 21 == 10 {
+            let key = key("again").into();
+            let delete =
+                ObjectCommand { key, epoch: None, expect: Expect::Any, action: Action::Delete };
+            store.propose(vec![Command::Object(delete)], soon()).await.unwrap();
+        }
+    }
+
+    let latest = store.snapshot().revision();
+    let events = async |name: &str, after: u64, max: usize, is_narrow: bool| {
+        let mut cursor = store.watch(key(name).as_bytes(), after).unwrap();
+        if is_narrow {
+            cursor.narrow(KeyRange::one(key(name).into()), true);
+        }
+        let mut events = Vec::new();
+        loop {
+            let batch = cursor.next(max).await.unwrap();
+            events.extend(batch.events);
+            if batch.progress == latest {
+                return events;
+            }
+        }
+    };
+    for name in ["busy", "quiet", "once", "again", "absent"] {
+        for (after, max) in (1..latest).flat_map(|after| [(after, 1), (after, 512)]) {
+            let is_own = |event: &raft_state::Event| *event.entry.key == *key(name).as_bytes();
+            let scanned = events(name, after, max, false).await;
+            let found = events(name, after, max, true).await;
+            if name == "quiet" && after > 3 && max == 512 {
+                assert!(found.iter().all(is_own), "after {after}");
+            }
+            let own = |events: Vec<raft_state::Event>| -> Vec<_> {
+                events
+                    .into_iter()
+                    .filter(is_own)
+                    .map(|it| (it.deleted, it.entry, it.previous))
+                    .collect()
+            };
+            assert_eq!(own(found), own(scanned), "{name} after {after}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_cut_read_of_deleted_keys_walks_few_beyond_its_end() {
     const KEYS: usize = 400;
     const FITTING: usize = 100;

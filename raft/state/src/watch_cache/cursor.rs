@@ -152,10 +152,22 @@ impl WatchCacheCursor {
 
     /// Takes events from the ring; false when the position is behind it.
     fn take_from_ring(&self, max: usize, batch: &mut EventBatch) -> bool {
+        // Events are published before their snapshot, so the ring has all of this one's.
+        let keys = &self.selection.keys;
+        let latest = keys.is_single().then(|| self.cache.snapshot());
         let ring = self.cache.ring.read().unwrap_or_else(PoisonError::into_inner);
         let Some(events) = ring.after(&self.prefix, batch.progress) else { return false };
         // The ring has whole transactions, and they are not split.
         batch.is_within_transaction = false;
+
+        if let Some(latest) = latest.as_ref().filter(|latest| latest.revision() > batch.progress)
+            && let Some(live) = latest.get(&keys.start)
+            && let Some(updates) = ring.updates_of(live, batch.progress, max)
+        {
+            batch.events.extend(updates);
+            batch.progress = latest.revision();
+            return true;
+        }
         for event in events {
             if batch.events.len() >= max && event.revision > batch.progress {
                 return true;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use crate::snapshot::partition;
-use crate::{Event, Revision};
+use crate::{Entry, Event, Revision};
 
 /// The size of the ring of all keys, and of all resources' rings together. A watcher that is
 /// further behind reads the disk.
@@ -23,6 +23,8 @@ const EVENT_BYTES_MIN: usize = 1 << 10;
 /// The number of events that stay however old they are: enough for watches that reconnect to an
 /// idle member.
 const EVENTS_MIN: usize = 256;
+/// Up to this many updates of a key are looked up one by one. For more, a scan is about as cheap.
+const LOOKUPS_MAX: usize = 32;
 /// More resources than a cluster has. Clients of etcd's API can make any number.
 const RESOURCES_MAX: usize = 4096;
 
@@ -116,6 +118,31 @@ impl RecentEvents {
         };
         let ring = [own, &self.all].into_iter().find(|ring| ring.floor <= after)?;
         Some(ring.events.range(ring.events.partition_point(|event| event.revision <= after)..))
+    }
+
+    /// The events of one key from above a revision up to a version, without a scan: each names the
+    /// version before it. `None` when the key was created since, or has more than `max` or many.
+    pub(super) fn updates_of(
+        &self,
+        last: &Entry,
+        after: Revision,
+        max: usize,
+    ) -> Option<Vec<Event>> {
+        let mut updates = Vec::new();
+        let mut version = last;
+        while version.mod_revision > after {
+            if updates.len() >= max.min(LOOKUPS_MAX) {
+                return None;
+            }
+            let update = self
+                .after(&version.key, version.mod_revision - 1)?
+                .take_while(|event| event.revision == version.mod_revision)
+                .find(|event| event.entry.sub == version.sub && event.entry.key == version.key)?;
+            version = update.previous.as_deref()?;
+            updates.push(update.clone());
+        }
+        updates.reverse();
+        Some(updates)
     }
 
     pub(super) fn push(&mut self, event: Event) {
