@@ -18,7 +18,7 @@ const WALK_BYTES_MAX: usize = 32 << 20;
 /// Near its limit, a read still loads up to this much at a time.
 const WALK_BYTES_MIN: usize = 1 << 20;
 /// The size of a deleted key's value is unknown, so a read with such keys first loads this many.
-/// They tell the mean size, and even the largest fit into one walk.
+/// They tell the mean size, and little is wasted if they do not fit.
 const SAMPLED_VERSIONS: usize = 16;
 
 impl WatchCache {
