@@ -11,6 +11,9 @@ mod messages {
     tonic::include_proto!("trireme.cloud.v1");
 }
 
+/// Gives a warning for each setting of a Service that its load balancer does not follow.
+pub type IgnoredSettings<'a> = Box<dyn Fn(&Service) -> Vec<String> + Send + Sync + 'a>;
+
 #[async_trait]
 pub trait Provider: Send + Sync {
     /// Whether it manages anything outside the cluster's objects. If not, only
@@ -25,10 +28,9 @@ pub trait Provider: Send + Sync {
 
     async fn ensure_load_balancer(&self, balancer: LoadBalancer) -> Result<LoadBalancerStatus>;
 
-    /// A warning for each setting of a Service that its load balancer does not follow. `_all` are
-    /// the Services with load balancers.
-    fn ignored_settings(&self, _: &Service, _all: &[Service]) -> Vec<String> {
-        Vec::new()
+    /// `_all` are the Services with load balancers.
+    fn ignored_settings<'a>(&'a self, _all: &'a [Service]) -> IgnoredSettings<'a> {
+        Box::new(|_| Vec::new())
     }
 
     async fn delete_load_balancer(&self, _: LoadBalancer) -> Result<()> {

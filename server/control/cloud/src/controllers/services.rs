@@ -59,6 +59,7 @@ pub async fn pass(
 
     let mut nodes = cluster.list::<core::Node>(MACHINES, "");
     nodes.retain(|node| node.is_ready() && !node.metadata().labels().contains_key(EXCLUDED));
+    let ignored_settings = provider.ignored_settings(&services);
     let mut earlier = std::mem::take(warnings);
     for service in &services {
         let uid = service.metadata().uid();
@@ -68,8 +69,7 @@ pub async fn pass(
             attempt(cluster, provider, attempts, &mut service, &nodes).await;
             // Otherwise the status may still be that of an earlier spec.
             if attempts.answered(uid).is_some() {
-                let ignored = provider.ignored_settings(&service, &services);
-                warn_of_ignored(cluster, &service, ignored, &mut given).await;
+                warn_of_ignored(cluster, &service, ignored_settings(&service), &mut given).await;
             }
         });
         set_aside.run(cluster, &SERVICE, service.metadata(), work).await;

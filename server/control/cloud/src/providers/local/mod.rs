@@ -5,6 +5,7 @@
 
 mod pool;
 mod requests;
+mod sharing;
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
@@ -20,9 +21,10 @@ use api_types::core::{
 use tonic::{Result, Status, async_trait};
 
 pub use self::pool::{AddressRange, Pool};
+use self::sharing::Neighbors;
 use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::load_balancer_status::Delivery;
-use crate::provider::{LoadBalancer, LoadBalancerStatus, Port, Provider};
+use crate::provider::{IgnoredSettings, LoadBalancer, LoadBalancerStatus, Port, Provider};
 
 /// Annotation of a Service: with `true`, it serves on the masters' virtual address too.
 const VIRTUAL_ADDRESS: &str = "trireme.io/virtual-address";
@@ -91,10 +93,13 @@ impl Provider for Local {
         Ok(LoadBalancerStatus { ips, hostnames: Vec::new(), delivery: delivery.into() })
     }
 
-    fn ignored_settings(&self, service: &Service, all: &[Service]) -> Vec<String> {
-        let mut messages = requests::ignored(service, &self.pool);
-        messages.extend(self.pool.sharing_warning(service, all));
-        messages
+    fn ignored_settings<'a>(&'a self, all: &'a [Service]) -> IgnoredSettings<'a> {
+        let neighbors = Neighbors::new(&self.pool, all);
+        Box::new(move |service| {
+            let mut messages = requests::ignored(service, &self.pool);
+            messages.extend(neighbors.warning(service));
+            messages
+        })
     }
 }
 

@@ -8,12 +8,12 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
-use api_kinds::core::service::has_health_check;
 use api_kinds::networking::cidr::IpNet;
 use api_types::View;
-use api_types::core::{Service, ServicePort, ServiceSpec};
+use api_types::core::{Service, ServiceSpec};
 use tonic::{Result, Status};
 
+use super::sharing::conflict;
 use super::{ingress, name_of, requests};
 
 /// A part of the pool: an IPv4 address, `FIRST-LAST`, or the hosts of a CIDR.
@@ -103,31 +103,8 @@ impl Pool {
         let is_new = !holds(service);
         others.iter().filter(|other| holds(other)).find_map(|holder| {
             let why = foreign(service, holder)
-                .or_else(|| conflict(service, holder).filter(|_| is_new))?;
+                .or_else(|| is_new.then(|| conflict(service, holder))?)?;
             Some(format!("{} has it, and {why}", name_of(holder)))
-        })
-    }
-
-    /// A warning if a Service is in conflict with another on its address, or is not on the address
-    /// of its sharing key.
-    pub fn sharing_warning(&self, service: &Service, all: &[Service]) -> Option<String> {
-        let address = self.held_by(service).next()?;
-        let key = requests::sharing_key(service);
-        let is_neighbor = |other: &&Service| {
-            foreign(service, other).is_none() && other.metadata().uid() != service.metadata().uid()
-        };
-        all.iter().filter(is_neighbor).find_map(|other| {
-            if self.held_by(other).next()? == address {
-                let why = conflict(service, other)?;
-                return Some(format!("{} has the same address, but {why}", name_of(other)));
-            }
-            (key.is_some() && requests::sharing_key(other) == key).then(|| {
-                format!(
-                    "MetalLB's annotation allow-shared-ip is ignored: {} has another address. \
-                     To move a Service, set spec.loadBalancerIP",
-                    name_of(other)
-                )
-            })
         })
     }
 }
@@ -138,26 +115,6 @@ fn foreign(service: &Service, holder: &Service) -> Option<&'static str> {
         Some("only Services of one namespace share an address")
     } else if holder.spec().has(ServiceSpec::LOAD_BALANCER_CLASS) {
         Some("it belongs to another controller")
-    } else {
-        None
-    }
-}
-
-/// Why two Services of a namespace cannot share an address as they are.
-fn conflict(service: &Service, holder: &Service) -> Option<&'static str> {
-    let is_taken = |port: &ServicePort| {
-        let mut held = holder.spec().ports().iter();
-        held.any(|other| other.port() == port.port() && other.protocol() == port.protocol())
-    };
-    let are_local = has_health_check(service.json()) && has_health_check(holder.json());
-    let selector = service.spec().selector();
-    let have_same_pods = !selector.is_empty() && selector == holder.spec().selector();
-
-    if service.spec().ports().iter().any(is_taken) {
-        Some("Services that share an address need different ports")
-    } else if are_local && !have_same_pods {
-        // One node announces the address, and it needs endpoints of both.
-        Some("with externalTrafficPolicy Local, both need the same selector")
     } else {
         None
     }
