@@ -124,7 +124,9 @@ pub(super) fn build(
         }
         manager = Some(manager_options(master, api, options, timers, metrics));
     } else {
-        router = middleware::impersonate(router).merge(monitoring::health_router(node.clone()));
+        router = middleware::impersonate(router)
+            .merge(monitoring::health_router(node.clone()))
+            .merge(trireme_grpc::no_objects_router());
     }
 
     // These are outside the middleware of both modes.

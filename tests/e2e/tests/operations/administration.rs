@@ -96,6 +96,22 @@ async fn administrative_calls_need_an_authorized_identity() -> Result<()> {
     .await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_says_that_it_has_no_objects() -> Result<()> {
+    let store = Cluster::store(1, "http")?;
+    let channel = channel(&store, Some("system:masters")).await?;
+    let mut objects = v1::objects_client::ObjectsClient::new(channel);
+    let outcome = objects.transact(v1::TransactRequest::default()).await;
+    let refusal = outcome.err().context("the transaction has succeeded")?;
+    ensure!(refusal.code() == Code::Unimplemented, "{refusal}");
+    ensure!(refusal.message().contains("runs without Kubernetes"), "{refusal}");
+    // By these the libraries tell it from a call that the master's release lacks.
+    for name in ["trireme-reason", "trireme-applied"] {
+        ensure!(refusal.metadata().contains_key(name), "no {name}: {refusal}");
+    }
+    Ok(())
+}
+
 /// A store has no kubeconfig: the commands take its directory, or an address and certificates.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cluster_commands_work_without_a_kubeconfig() -> Result<()> {

@@ -116,6 +116,19 @@ pub fn objects_router(api: Arc<Api>, options: &Options) -> Router {
     router.route_layer(middleware::from_fn_with_state(api, request_body::read_authenticated))
 }
 
+/// Takes the place of [`objects_router`] in a store without Kubernetes. Without a route, the client
+/// libraries would take the master for one of an earlier release.
+pub fn no_objects_router() -> Router {
+    let refuse = async || {
+        let status = api_json::json!({
+            "reason": "NotImplemented",
+            "message": "this store runs without Kubernetes, and has no objects: use trireme.v1.Store",
+        });
+        rest_call::failure(501, &status).into_http::<axum::body::Body>()
+    };
+    Router::new().route("/trireme.v1.Objects/{*method}", axum::routing::post(refuse))
+}
+
 fn add_service<S>(router: Router, service: S) -> Router
 where
     S: tower::Service<Request, Error = Infallible> + NamedService + Clone + Send + Sync + 'static,
