@@ -35,7 +35,10 @@ class Cache:
             for event in self.client.watch(path(kind), str(self._versions[kind])):
                 if event.get("type", "ERROR") == "ERROR":
                     raise RuntimeError(f"the watch of {kind} failed: {event}")
-                self._store(kind, event["object"], is_deleted=event["type"] == "DELETED")
+                # Without bookmarks, the watch of a quiet kind could not resume after a compaction.
+                if event["type"] != "BOOKMARK":
+                    self._store(kind, event["object"], is_deleted=event["type"] == "DELETED")
+                self._versions[kind] = int(event["object"]["metadata"]["resourceVersion"])
 
     def _store(self, kind: str, item: Json, *, is_deleted: bool) -> None:
         metadata = item["metadata"]
@@ -52,7 +55,6 @@ class Cache:
             # Retries go on for ever: they report events, and an unschedulable pod's message counts everybody's nodes.
             if kind != "Event" and not (_is_unschedulable(before) and _is_unschedulable(item)):
                 scope.changed_at = time.monotonic()
-        self._versions[kind] = int(metadata["resourceVersion"])
 
 
 def _is_unschedulable(item: Json) -> bool:

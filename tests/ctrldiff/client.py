@@ -49,4 +49,4 @@ class Client:
 
     def watch(self, url: str, version: str) -> Iterator[Json]:
         """Yields the events after a resource version, until the server ends the watch."""
-        return self._connections.watch(f"{url}?watch=1&timeoutSeconds=86400&resourceVersion={version}")
+        return self._connections.watch(f"{url}?watch=1&allowWatchBookmarks=true&timeoutSeconds=86400&resourceVersion={version}")
