@@ -7,8 +7,11 @@ and fails a whole run in which it matches nothing.
 import re
 
 _CRD_EVENTS = r"^watch \| CustomResourceDefinition [^|]+\| "
-# The reference's order is random, so a whole run may lack this one.
-_FINALIZERS_SWAPPED = r"^watch \| Namespace v1 \| delete .*\| \S+finalizers\[0\]=(\S+); \S+=(\S+) -> \S+finalizers\[0\]=\2; \S+=\1$"
+# The reference's order is random, so a whole run may lack these.
+_OTHER_ORDER = [
+    r"^watch \| Namespace v1 \| delete .*\| \S+finalizers\[0\]=(\S+); \S+=(\S+) -> \S+finalizers\[0\]=\2; \S+=\1$",
+    r"StatefulSet .* other field path \| 422 \S+volumes\[\d\].name .* -> 422 \S+volumes\[\d\].name ",
+]
 _EMPTIED = r'( = (\[\]|{}|"")|(\[0\]|\.other) = absent)'
 
 
@@ -53,6 +56,7 @@ _ALWAYS_SENT = [
     r"^create \| ResourceClaim.*\.(adminAccess|tolerations) = [^=]*$",
     r"^create .*(selectableFields = [^=]*$|clientConfig.service.name = absent)",
     r"^create \| StatefulSet .*volumeClaimTemplates = ",
+    r"^create \| SubjectAccessReview .* spec.authorizationOptions = {}$",
     r"^create \| Pod v1 \| metadata.labels.rev = ",
     r"^create \| ResourceSlice .*\.(bools|ints|strings|versions) = \[\]",
     r"^create \| (CSINode .* spec.drivers|ServiceAccount .* secrets) = ",
@@ -68,13 +72,12 @@ _INTENDED = {
         r"^create \| Service .*healthCheckNodePort.* -> (422|500) .* not in the valid range",
         r"ResourceClaimTemplate .* other field path \| 422 \S+adminAccess .* -> 422 \S+adminAccess ",
         r"other field path \| 422 \S+selectableFields .* -> 422 \S+selectableFields\[",
-        r"StatefulSet .* other field path \| 422 \S+volumes\[\d\].name .* -> 422 \S+volumes\[\d\].name ",
         r'other managedFields .*"f:drivers": {}.* -> =\[\]$',
         r"\| 422 \S+webhookClientConfig.service.name(space)? .* -> 422 \S+service.name(space)? ",
         r"\| 422 \S+clientConfig.service.name(space)? \(Required[^;]* -> 422 \S+service.name(space)? \(Required[^;]*$",
         r'ServiceAccount v1 \| secrets.* other managedFields \| =\[\] -> .*"k:{}"',
         r"SubjectAccessReview [^|]+\| spec.authorizationOptions.* other managedFields .*f:handledDecisionTypes",
-        _FINALIZERS_SWAPPED,
+        *_OTHER_ORDER,
     ],
     "an empty list or map is the same as none": [
         *(rf"{mutation} \| accepts what the reference refuses" for mutation in _REFUSED_IF_EMPTY),
@@ -126,5 +129,5 @@ def is_always_sent(mutation: str) -> bool:
 
 def unused(differences: list[str]) -> list[str]:
     """The patterns of intended differences that match none of these."""
-    patterns = [pattern for patterns in _INTENDED.values() for pattern in patterns if pattern != _FINALIZERS_SWAPPED]
+    patterns = [pattern for patterns in _INTENDED.values() for pattern in patterns if pattern not in _OTHER_ORDER]
     return [pattern for pattern in patterns if not any(re.search(pattern, one, re.DOTALL) for one in differences)]
