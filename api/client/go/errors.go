@@ -56,7 +56,7 @@ func (e *WriteError) Unwrap() error { return e.Err }
 type unsupportedError string
 
 func (e unsupportedError) Error() string {
-	return string(e) + " needs masters of a release after 0.6.0"
+	return string(e) + " needs masters of 0.7.0 or later"
 }
 func (e unsupportedError) GRPCStatus() *status.Status {
 	return status.New(codes.Unimplemented, e.Error())

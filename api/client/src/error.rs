@@ -90,7 +90,7 @@ fn number<T: FromStr>(status: &Status, metadata: &str) -> Option<T> {
 /// The status of a master whose release lacks a feature, which is named in the plural.
 pub(crate) fn old_master(feature: &str) -> Status {
     Status::unimplemented(format!(
-        "the master's release has no {feature}; upgrade all masters to a release after 0.6.0"
+        "the master's release has no {feature}; upgrade all masters to 0.7.0 or later"
     ))
 }
 

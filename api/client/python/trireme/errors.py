@@ -78,7 +78,7 @@ class Unsupported(LocalError):
     _code = grpc.StatusCode.UNIMPLEMENTED
 
     def __str__(self) -> str:
-        return f"{self.args[0]} needs masters of a release after 0.6.0"
+        return f"{self.args[0]} needs masters of 0.7.0 or later"
 
 
 class WriteFailed(grpc.RpcError):
