@@ -34,6 +34,9 @@ static SLICES: Selection = Selection { kind: &ENDPOINT_SLICE, words: &[SERVICE_N
 /// The load balancer that a Service wants, and the status that it has.
 type Inputs = (Option<LoadBalancer>, ServiceStatus);
 
+/// The nodes that have a ready endpoint, by the namespace and name of its Service.
+type Hosts<'a> = HashMap<(&'a str, &'a str), BTreeSet<&'a str>>;
+
 /// The warnings about ignored settings that each Service has got, by uid.
 pub type Warnings = HashMap<String, Vec<String>>;
 
@@ -53,9 +56,12 @@ pub async fn pass(
     }
 
     let mut selections = vec![BALANCED_SERVICES, MACHINES];
+    let mut slices = Vec::new();
     if services.iter().any(|service| has_health_check(service.json())) {
         selections.push(SLICES);
+        slices = cluster.list(SLICES, "");
     }
+    let hosts = hosts(&slices);
 
     let mut nodes = cluster.list::<core::Node>(MACHINES, "");
     nodes.retain(|node| node.is_ready() && !node.metadata().labels().contains_key(EXCLUDED));
@@ -66,7 +72,8 @@ pub async fn pass(
         let mut given = earlier.remove(uid).unwrap_or_default();
         let work = Box::pin(async {
             let mut service = service.clone();
-            attempt(cluster, provider, attempts, &mut service, &nodes).await;
+            let backends = backends(&service, &nodes, &hosts);
+            attempt(cluster, provider, attempts, &mut service, backends).await;
             // Otherwise the status may still be that of an earlier spec.
             if attempts.answered(uid).is_some() {
                 warn_of_ignored(cluster, &service, ignored_settings(&service), &mut given).await;
@@ -74,6 +81,8 @@ pub async fn pass(
         });
         set_aside.run(cluster, &SERVICE, service.metadata(), work).await;
         warnings.insert(uid.to_owned(), given);
+        // A refusal waits for nothing, and this thread also serves the API.
+        tokio::task::yield_now().await;
     }
     Some(selections)
 }
@@ -102,9 +111,9 @@ async fn attempt(
     provider: &dyn Provider,
     attempts: &mut Attempts<Inputs>,
     service: &mut Service,
-    nodes: &[core::Node],
+    backends: Vec<Node>,
 ) {
-    let balancer = load_balancer(service, backends(cluster, service, nodes));
+    let balancer = load_balancer(service, backends);
     let is_wanted = service.spec().type_() == Some(ServiceType::LoadBalancer)
         && !service.metadata().deletion_timestamp().is_present();
     let uid = balancer.uid.clone();
@@ -218,21 +227,27 @@ async fn publish(
 
 /// The nodes behind a Service's load balancer. With a health check, they are the nodes that have a
 /// ready endpoint, unless none has one.
-fn backends(cluster: &Cluster, service: &Service, nodes: &[core::Node]) -> Vec<Node> {
+fn backends(service: &Service, nodes: &[core::Node], hosts: &Hosts<'_>) -> Vec<Node> {
     let mut nodes: Vec<_> = nodes.iter().map(describe).collect();
     let metadata = service.metadata();
-    if has_health_check(service.json()) {
-        let slices = cluster.list::<EndpointSlice>(SLICES, metadata.namespace());
-        let own = slices
-            .iter()
-            .filter(|slice| slice.metadata().labels().at(SERVICE_NAME) == metadata.name());
-        let ready = own
-            .flat_map(EndpointSlice::endpoints)
-            .filter(|endpoint| endpoint.conditions().ready() != Some(false));
-        let hosts: BTreeSet<_> = ready.map(|endpoint| endpoint.node_name()).collect();
-        nodes.retain(|node| hosts.is_empty() || hosts.contains(&*node.name));
+    if has_health_check(service.json())
+        && let Some(hosts) = hosts.get(&(metadata.namespace(), metadata.name()))
+    {
+        nodes.retain(|node| hosts.contains(&*node.name));
     }
     nodes
+}
+
+fn hosts(slices: &[EndpointSlice]) -> Hosts<'_> {
+    let mut hosts = Hosts::new();
+    for slice in slices {
+        let service = (slice.metadata().namespace(), slice.metadata().labels().at(SERVICE_NAME));
+        let endpoints = slice.endpoints().iter();
+        for ready in endpoints.filter(|endpoint| endpoint.conditions().ready() != Some(false)) {
+            hosts.entry(service).or_default().insert(ready.node_name());
+        }
+    }
+    hosts
 }
 
 fn load_balancer(service: &Service, nodes: Vec<Node>) -> LoadBalancer {

@@ -387,6 +387,15 @@ async fn metallbs_annotations_choose_and_share_addresses() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_service_with_many_ignored_settings_gets_ten_warnings() {
+    let cluster = start(&[]).await;
+    let annotations = json!({"metallb.io/loadBalancerIPs":
+        Vec::from_iter((1..200).map(|n| format!("198.51.100.{n}"))).join(",")});
+    add(&cluster, "web", annotations, json!({"ports": [{"port": 80}]})).await;
+    assert_eq!(cluster.warnings("web").len(), 10);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_ignored_setting_gets_one_warning() {
     let cluster = start(&[]).await;
     let cases = [

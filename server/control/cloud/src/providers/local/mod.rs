@@ -7,7 +7,7 @@ mod pool;
 mod requests;
 mod sharing;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use api_kinds::core::service::SERVICE;
@@ -16,7 +16,7 @@ use api_kinds::networking::{CLUSTER_PORTS, SSH_PORT};
 use api_kinds::pod::POD;
 use api_types::View;
 use api_types::core::{
-    ContainerPort, LoadBalancerIngress, Node, Pod, Protocol, Service, ServicePort, ServiceSpec,
+    ContainerPort, LoadBalancerIngress, Node, Pod, Protocol, Service, ServiceSpec,
 };
 use tonic::{Result, Status, async_trait};
 
@@ -120,10 +120,14 @@ impl Local {
     /// Refuses a load balancer if one of its ports is in use on all nodes.
     fn check_ports(&self, balancer: &LoadBalancer, others: &[Service]) -> Result<()> {
         let with_node_ports = self.cluster.list::<Service>(NODE_PORT_SERVICES, "");
+        let (balanced, node_ports) = (balanced_ports(others), node_ports(&with_node_ports));
         for port in &balancer.ports {
+            let key = key_of(port);
+            // A port can be its own node port.
+            let as_node_port = node_ports.get(&key).filter(|_| port.node_port != port.port);
             let holder = reserved(port)
-                .or_else(|| balancer_on(port, others))
-                .or_else(|| node_port_on(port, &with_node_ports));
+                .or_else(|| balanced.get(&key).copied().map(name_of))
+                .or_else(|| as_node_port.map(|it| format!("{} as a node port", name_of(it))));
             if let Some(holder) = holder {
                 let Port { port, protocol, .. } = port;
                 return Err(Status::failed_precondition(format!(
@@ -142,7 +146,8 @@ fn free_nodes<'a>(
     service: &Service,
     pods: &[Pod],
 ) -> Result<BTreeSet<&'a str>> {
-    let rivals = pods.iter().filter(|pod| has_host_port(pod, balancer) && !selects(service, pod));
+    let ports = balancer.ports.iter().map(key_of).collect();
+    let rivals = pods.iter().filter(|pod| has_host_port(pod, &ports) && !selects(service, pod));
     let taken: BTreeSet<_> = rivals.map(|pod| pod.spec().node_name()).collect();
     let free: BTreeSet<_> = balancer
         .nodes
@@ -177,15 +182,21 @@ fn published_addresses(balancer: &LoadBalancer, node: &Node) -> Vec<String> {
         .collect()
 }
 
-fn is_same_port(port: &Port, number: Option<i64>, protocol: Option<Protocol>) -> bool {
-    number == Some(port.port.into())
-        && protocol.is_some_and(|protocol| protocol.as_str() == port.protocol)
+/// A port's number and protocol. A Service can have thousands of ports, so they are looked up.
+type PortKey<'a> = (i64, &'a str);
+
+fn key_of(port: &Port) -> PortKey<'_> {
+    (port.port.into(), &port.protocol)
 }
 
-fn has_host_port(pod: &Pod, balancer: &LoadBalancer) -> bool {
+fn key(number: Option<i64>, protocol: Option<Protocol>) -> Option<PortKey<'static>> {
+    Some((number?, protocol?.as_str()))
+}
+
+fn has_host_port(pod: &Pod, ports: &HashSet<PortKey<'_>>) -> bool {
     let containers = pod.spec().init_containers().iter().chain(pod.spec().containers());
     let is_balanced = |own: &ContainerPort| {
-        balancer.ports.iter().any(|port| is_same_port(port, own.host_port(), own.protocol()))
+        key(own.host_port(), own.protocol()).is_some_and(|own| ports.contains(&own))
     };
     !pod.status().is_finished()
         && containers.flat_map(|container| container.ports()).any(is_balanced)
@@ -205,24 +216,25 @@ fn reserved(port: &Port) -> Option<String> {
     is_reserved.then(|| "the machines".to_owned())
 }
 
-/// The Service whose load balancer has a port on the nodes' addresses.
-fn balancer_on(port: &Port, services: &[Service]) -> Option<String> {
-    let is_same = |other: &ServicePort| is_same_port(port, other.port(), other.protocol());
-    let mut served = services.iter().filter(|service| is_on_nodes(service));
-    served.find(|service| service.spec().ports().iter().any(is_same)).map(name_of)
+/// The ports that load balancers have on the nodes' addresses, each with its Service.
+fn balanced_ports(services: &[Service]) -> HashMap<PortKey<'_>, &Service> {
+    let served = services.iter().filter(|service| is_on_nodes(service));
+    let ports = served.flat_map(|service| {
+        let ports = service.spec().ports().iter();
+        ports.filter_map(move |port| Some((key(port.port(), port.protocol())?, service)))
+    });
+    ports.collect()
 }
 
-/// The Service that has a port as a node port. A port can be its own node port.
-fn node_port_on(port: &Port, services: &[Service]) -> Option<String> {
-    if port.node_port == port.port {
-        return None;
-    }
-    let is_same = |other: &ServicePort| is_same_port(port, other.node_port(), other.protocol());
-    let holder = services.iter().find(|service| {
-        service.spec().ports().iter().any(is_same)
-            || is_same_port(port, service.spec().health_check_node_port(), Some(Protocol::Tcp))
-    })?;
-    Some(format!("{} as a node port", name_of(holder)))
+/// The node ports, each with its Service.
+fn node_ports(services: &[Service]) -> HashMap<PortKey<'_>, &Service> {
+    let ports = services.iter().flat_map(|service| {
+        let spec = service.spec();
+        let served = spec.ports().iter().map(|port| key(port.node_port(), port.protocol()));
+        let health_check = key(spec.health_check_node_port(), Some(Protocol::Tcp));
+        served.chain([health_check]).filter_map(move |port| Some((port?, service)))
+    });
+    ports.collect()
 }
 
 fn is_on_nodes(service: &Service) -> bool {

@@ -3,7 +3,7 @@
 //! Services of one namespace can share an address. Those of different namespaces never do, because
 //! either could later take the other's port.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -13,7 +13,7 @@ use api_types::View;
 use api_types::core::{Service, ServiceSpec};
 use tonic::{Result, Status};
 
-use super::sharing::conflict;
+use super::sharing::conflicts;
 use super::{ingress, name_of, requests};
 
 /// A part of the pool: an IPv4 address, `FIRST-LAST`, or the hosts of a CIDR.
@@ -61,7 +61,8 @@ impl Pool {
         if !requested.is_empty() {
             return self.grant(requested, service, others);
         }
-        let is_usable = |address: &Ipv4Addr| self.obstacle(*address, service, others).is_none();
+        let obstacle = self.obstacles(service, others);
+        let is_usable = |address: &Ipv4Addr| obstacle(*address).is_none();
         if let Some(address) = self.held_by(service).find(is_usable) {
             return Ok(address);
         }
@@ -71,7 +72,8 @@ impl Pool {
 
         let key = requests::sharing_key(service);
         let partners = others.iter().filter(|it| key.is_some() && requests::sharing_key(it) == key);
-        let shared = partners.flat_map(|partner| self.held_by(partner)).find(is_usable);
+        let of_partners: BTreeSet<_> = partners.flat_map(|partner| self.held_by(partner)).collect();
+        let shared = of_partners.into_iter().find(is_usable);
         let taken: BTreeSet<_> = others.iter().flat_map(|other| self.held_by(other)).collect();
         let mut all = self.0.iter().flat_map(|range| range.0.clone());
         shared
@@ -92,20 +94,32 @@ impl Pool {
             ))
         };
         let address = self.find(requested).ok_or_else(|| refusal("add it, or ask for another"))?;
-        self.obstacle(address, service, others).map_or(Ok(address), |why| Err(refusal(&why)))
+        self.obstacles(service, others)(address).map_or(Ok(address), |why| Err(refusal(&why)))
     }
 
-    /// Why a Service cannot have an address beside the Services that have it. One that has it
+    /// Says why a Service cannot have an address beside the Services that have it. One that has it
     /// already keeps it in a conflict within its namespace: that may be the other's edit, or the
     /// first half of an upgrade.
-    fn obstacle(&self, address: Ipv4Addr, service: &Service, others: &[Service]) -> Option<String> {
-        let holds = |it: &Service| self.held_by(it).any(|held| held == address);
-        let is_new = !holds(service);
-        others.iter().filter(|other| holds(other)).find_map(|holder| {
-            let why = foreign(service, holder)
-                .or_else(|| is_new.then(|| conflict(service, holder))?)?;
-            Some(format!("{} has it, and {why}", name_of(holder)))
-        })
+    fn obstacles(
+        &self,
+        service: &Service,
+        others: &[Service],
+    ) -> impl Fn(Ipv4Addr) -> Option<String> {
+        let mut holders = HashMap::<_, Vec<_>>::new();
+        for other in others {
+            for address in self.held_by(other) {
+                holders.entry(address).or_default().push(other);
+            }
+        }
+        let conflict = conflicts(service);
+        move |address| {
+            let is_new = self.held_by(service).all(|held| held != address);
+            holders.get(&address)?.iter().find_map(|holder| {
+                let why =
+                    foreign(service, holder).or_else(|| is_new.then(|| conflict(holder))?)?;
+                Some(format!("{} has it, and {why}", name_of(holder)))
+            })
+        }
     }
 }
 

@@ -16,6 +16,8 @@ const SHARING_KEY: &str = "allow-shared-ip";
 const ALLOCATED_FROM: &str = "ip-allocated-from-pool";
 /// The prefix of ServiceLB's labels and annotations, which choose the nodes.
 const SERVICE_LB: &str = "svccontroller.k3s.cattle.io/";
+/// The most messages about one Service. Each is an Event, and annotations can make thousands of requests.
+const MESSAGES_MAX: usize = 10;
 
 fn metallb_annotation<'a>(service: &'a Service, name: &str) -> Option<&'a str> {
     let annotations = service.metadata().annotations();
@@ -61,6 +63,7 @@ pub fn ignored(service: &Service, pool: &Pool) -> Vec<String> {
         let step = "to move a Service that has an address, set spec.loadBalancerIP";
         note("MetalLB's annotation loadBalancerIPs", address.trim(), step);
     }
+    messages.truncate(MESSAGES_MAX);
     messages
 }
 

@@ -42,11 +42,13 @@ impl Claim<'_> {
     }
 }
 
-/// Why two Services of a namespace cannot share an address as they are.
-pub fn conflict(service: &Service, holder: &Service) -> Option<&'static str> {
-    let held: HashSet<_> = claims(holder).collect();
-    let mut common = claims(service).filter(|claim| held.contains(claim));
-    common.find_map(|claim| claim.conflict(service, holder))
+/// Says why a Service cannot share an address with another of its namespace, as they are.
+pub fn conflicts(service: &Service) -> impl Fn(&Service) -> Option<&'static str> {
+    let own: HashSet<_> = claims(service).collect();
+    move |holder| {
+        let mut common = claims(holder).filter(|claim| own.contains(claim));
+        common.find_map(|claim| claim.conflict(service, holder))
+    }
 }
 
 /// An index of the Services on the pool's addresses. A tenant chooses how many there are, and how
@@ -74,7 +76,9 @@ impl<'a> Neighbors<'a> {
                     _ => {}
                 }
             }
-            if let Some(key) = requests::sharing_key(service) {
+            let is_moving =
+                pool.find(service.spec().load_balancer_ip()).is_some_and(|to| to != address);
+            if let Some(key) = requests::sharing_key(service).filter(|_| !is_moving) {
                 index.by_key.entry((namespace, key)).or_default().entry(address).or_insert(service);
             }
         }
@@ -144,7 +148,7 @@ mod tests {
             let all: Vec<_> = (0..4).map(one).collect();
             let neighbors = Neighbors::new(&pool, &all);
             for own in &all {
-                let has_conflict = all.iter().any(|other| conflict(own, other).is_some());
+                let has_conflict = all.iter().any(|other| conflicts(own)(other).is_some());
                 assert_eq!(neighbors.warning(own).is_some(), has_conflict, "{bits:04o}");
             }
         }
@@ -161,6 +165,27 @@ mod tests {
         let warned = all.iter().filter(|service| neighbors.warning(service).is_some());
         let warned: Vec<_> = warned.map(|service| service.metadata().name()).collect();
         assert_eq!(warned, ["s20000", "s20001"]);
-        assert!(conflict(&all[20_000], &all[20_001]).is_some());
+
+        let newcomer = |ports| {
+            let mut service = service(99_999, ports, None);
+            service.json_mut()["status"] = json!({});
+            pool.choose(&service, &all).unwrap().to_string()
+        };
+        assert_eq!(newcomer(60_000..65_000), "198.51.100.1");
+        assert_eq!(newcomer(59_999..65_000), "198.51.100.2");
+    }
+
+    #[test]
+    fn a_partner_that_is_about_to_move_causes_no_warning() {
+        let pool = pool();
+        for (requested, is_warned) in [("", true), ("198.51.100.2", true), ("198.51.100.1", false)]
+        {
+            let mut all = [service(0, 80..81, None), service(1, 81..82, None)];
+            let partner = all[1].json_mut();
+            partner["status"]["loadBalancer"]["ingress"] = json!([{"ip": "198.51.100.2"}]);
+            partner["spec"]["loadBalancerIP"] = requested.into();
+            let warning = Neighbors::new(&pool, &all).warning(&all[0]);
+            assert_eq!(warning.is_some(), is_warned, "{requested}");
+        }
     }
 }
