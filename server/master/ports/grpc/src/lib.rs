@@ -122,7 +122,7 @@ pub fn no_objects_router() -> Router {
     let refuse = async || {
         let status = api_json::json!({
             "reason": "NotImplemented",
-            "message": "this store runs without Kubernetes, and has no objects: use trireme.v1.Store",
+            "message": "this store runs without Kubernetes: use trireme.v1.Store, and Txn for transactions",
         });
         rest_call::failure(501, &status).into_http::<axum::body::Body>()
     };
