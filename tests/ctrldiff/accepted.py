@@ -21,7 +21,8 @@ NEWER_FIELDS = frozenset(
 _DOCUMENTED = [
     r'Deployment status.conditions.Progressing: "(NewReplicaSet(Available|Created)" -> "ReplicaSetUpdated")',
     r"Deployment status.conditions.Progressing: .*(successfully progressed|Created new).* -> .*(is progressing|successfully progressed)",
-    r'^deployment_walk.* (relabel|fail|delete) app-.*Progressing: .* -> "(DeploymentResumed|Deployment is resumed|Unknown)"',
+    r'^deployment_walk.* (relabel|fail|delete) app-.*Progressing: '
+    r'("ReplicaSetUpdated" -> "DeploymentResumed"|.*is progressing." -> "Deployment is resumed"|"True" -> "Unknown")',
     r"^daemon_set.*NoSchedule.* DaemonSet status\.\w*[nN]umber",
     r"^daemon_set.* (Pod status.conditions.DisruptionTarget|Event/Pod Normal TaintManagerEviction)",
     r"^stateful_set_(scale_back|claims).* pods stop PersistentVolumeClaim count: 0 -> 1",
