@@ -5,6 +5,7 @@
 
 mod pool;
 mod requests;
+mod service;
 mod sharing;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -21,6 +22,7 @@ use api_types::core::{
 use tonic::{Result, Status, async_trait};
 
 pub use self::pool::{AddressRange, Pool};
+use self::service::{ingress, name_of};
 use self::sharing::Neighbors;
 use crate::cluster::{BALANCED_SERVICES, Cluster, MACHINES, Selection};
 use crate::provider::load_balancer_status::Delivery;
@@ -243,15 +245,6 @@ fn is_on_nodes(service: &Service) -> bool {
         && !service.status().conditions().is_true(ANNOUNCED_CONDITION)
 }
 
-/// A Service in the words of a message.
-fn name_of(service: &Service) -> String {
-    format!("the Service {}/{}", service.metadata().namespace(), service.metadata().name())
-}
-
 fn has_family(balancer: &LoadBalancer, family: Family) -> bool {
     balancer.ip_families.iter().any(|name| name == family.name())
-}
-
-fn ingress(service: &Service) -> &[LoadBalancerIngress] {
-    service.status().load_balancer().ingress()
 }

@@ -13,8 +13,9 @@ use api_types::View;
 use api_types::core::{Service, ServiceSpec};
 use tonic::{Result, Status};
 
+use super::requests;
+use super::service::{ingress, name_of};
 use super::sharing::conflicts;
-use super::{ingress, name_of, requests};
 
 /// A part of the pool: an IPv4 address, `FIRST-LAST`, or the hosts of a CIDR.
 #[derive(Clone, Debug)]

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use api_types::core::Service;
 
-use super::ingress;
 use super::pool::Pool;
+use super::service::ingress;
 
 /// The prefixes of MetalLB's annotations. As in MetalLB, the first takes precedence.
 const METALLB: [&str; 2] = ["metallb.io/", "metallb.universe.tf/"];
@@ -16,7 +16,7 @@ const SHARING_KEY: &str = "allow-shared-ip";
 const ALLOCATED_FROM: &str = "ip-allocated-from-pool";
 /// The prefix of ServiceLB's labels and annotations, which choose the nodes.
 const SERVICE_LB: &str = "svccontroller.k3s.cattle.io/";
-/// The most messages about one Service. Each is an Event, and annotations can make thousands of requests.
+/// The most messages about one Service. Each is an Event, and annotations can ask for thousands.
 const MESSAGES_MAX: usize = 10;
 
 fn metallb_annotation<'a>(service: &'a Service, name: &str) -> Option<&'a str> {

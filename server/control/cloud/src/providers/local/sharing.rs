@@ -8,7 +8,8 @@ use api_types::View;
 use api_types::core::{Service, ServicePort};
 
 use super::pool::Pool;
-use super::{name_of, requests};
+use super::requests;
+use super::service::name_of;
 
 /// What a Service needs of its address.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
