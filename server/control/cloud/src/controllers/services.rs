@@ -56,11 +56,12 @@ pub async fn pass(
     }
 
     let mut selections = vec![BALANCED_SERVICES, MACHINES];
-    let mut slices = Vec::new();
-    if services.iter().any(|service| has_health_check(service.json())) {
+    let checked = services.iter().filter(|service| has_health_check(service.json()));
+    let namespaces: BTreeSet<_> = checked.map(|service| service.metadata().namespace()).collect();
+    if !namespaces.is_empty() {
         selections.push(SLICES);
-        slices = cluster.list(SLICES, "");
     }
+    let slices: Vec<_> = namespaces.iter().flat_map(|name| cluster.list(SLICES, name)).collect();
     let hosts = hosts(&slices);
 
     let mut nodes = cluster.list::<core::Node>(MACHINES, "");

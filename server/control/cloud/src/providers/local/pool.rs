@@ -116,8 +116,10 @@ impl Pool {
         move |address| {
             let is_new = self.held_by(service).all(|held| held != address);
             holders.get(&address)?.iter().find_map(|holder| {
-                let why =
-                    foreign(service, holder).or_else(|| is_new.then(|| conflict(holder))?)?;
+                let why = match foreign(service, holder) {
+                    None if is_new => conflict(holder),
+                    why => why,
+                }?;
                 Some(format!("{} has it, and {why}", name_of(holder)))
             })
         }
