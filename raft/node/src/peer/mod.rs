@@ -25,6 +25,7 @@ pub(crate) mod pause;
 pub(crate) mod prewarm;
 pub(crate) mod request_stream;
 pub(crate) mod service;
+pub(crate) mod snapshot_sender;
 pub(crate) mod snapshot_transfer;
 pub(crate) mod state_push;
 pub(crate) mod state_transfer;

@@ -18,73 +18,31 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use raft_proto::peer as pb;
-use raft_state::Keyring;
 use tokio::time::{Instant, timeout};
 use tonic::{Code, Status};
 
 use crate::election::timeouts::CALL_TIMEOUT;
-use crate::environment::state_storage::StateStorage;
 use crate::peer::connections::{Client, Lane, Peers};
 use crate::peer::convert;
 use crate::peer::followers::BULK_BYTES;
 use crate::peer::heartbeat_stream::HeartbeatStream;
-use crate::peer::snapshot_transfer::{self, TransferError};
+use crate::peer::snapshot_sender::SnapshotSender;
 use crate::raft::types::{Address, LeaderId, TypeConfig, Vote};
 use crate::storage::log::entry::entry_size;
-use crate::storage::log::retention::LogRetention;
 use crate::storage::state::checkpoint::Checkpoint;
-use crate::storage::state::health::StateHealth;
 
 /// Makes a [`PeerNetwork`] for each peer.
 #[derive(Clone)]
 pub(crate) struct PeerNetworkFactory {
     pub(crate) peers: Arc<Peers>,
-    pub(crate) snapshot_check: SentSnapshotCheck,
-    pub(crate) retention: LogRetention,
-}
-
-/// Checks a snapshot that a peer did not accept: the damage may be on this member's disk.
-#[derive(Clone)]
-pub(crate) struct SentSnapshotCheck {
-    pub(crate) health: StateHealth,
-    pub(crate) storage: Arc<dyn StateStorage>,
-    pub(crate) keyring: Arc<dyn Keyring>,
-}
-
-impl SentSnapshotCheck {
-    /// Logs why a transfer failed, and reports damage of the checkpoint.
-    async fn check(&self, error: &TransferError, checkpoint: &Checkpoint) {
-        match error {
-            TransferError::Unreadable(error) => {
-                self.health.report(format!("its snapshot cannot be read: {error}"))
-            }
-            TransferError::Damaged(status) => {
-                tracing::error!("a peer refuses this member's snapshot: {}", status.message());
-                // The checksums may have been misread.
-                checkpoint.set_files(None);
-                let verified =
-                    checkpoint.verify_checkpoint(self.storage.clone(), self.keyring.clone());
-                match verified.await {
-                    Ok(_) => {
-                        tracing::warn!("the snapshot is sound here: it was damaged on its way")
-                    }
-                    Err(error) => self.health.report(format!("its snapshot is damaged: {error}")),
-                }
-            }
-            TransferError::NotStarted(status) => {
-                tracing::trace!("a peer takes no snapshot: {status}")
-            }
-            TransferError::Peer(status) => tracing::warn!("sending a snapshot failed: {status}"),
-        }
-    }
+    pub(crate) snapshots: SnapshotSender,
 }
 
 impl PeerNetworkFactory {
     fn network(&self, peer: u64, node: &Address, lane: Lane) -> PeerNetwork {
         PeerNetwork {
             peers: self.peers.clone(),
-            snapshot_check: self.snapshot_check.clone(),
-            retention: self.retention.clone(),
+            snapshots: self.snapshots.clone(),
             peer,
             address: node.peer.clone(),
             lane,
@@ -113,8 +71,7 @@ impl RaftNetworkFactory<TypeConfig> for PeerNetworkFactory {
 /// openraft's client of one peer.
 pub(crate) struct PeerNetwork {
     peers: Arc<Peers>,
-    snapshot_check: SentSnapshotCheck,
-    retention: LogRetention,
+    snapshots: SnapshotSender,
     peer: u64,
     address: String,
     lane: Lane,
@@ -318,43 +275,16 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let client = self.client(Lane::Bulk)?;
-
-        // The transfer counts as under way only if the peer answers: openraft also keeps offering a
-        // snapshot to a member that is gone.
-        let followers = &self.peers.followers;
-        let is_alive = followers.get(self.peer).has_answered_within(CALL_TIMEOUT);
-        let _sending = is_alive.then(|| followers.snapshots.clone());
-        let checkpoint = snapshot.snapshot.clone();
-        let retained =
-            self.retention.keep_after(snapshot.meta.last_log_id.map_or(0, |last| last.index));
-
-        let send = async move {
-            let sent =
-                snapshot_transfer::send(client, self.header(), &self.peers.headers, vote, snapshot)
-                    .await;
-            match &sent {
-                Ok(_) => {
-                    let peers = self.peers.clone();
-                    let member = self.peer;
-                    let last_stored =
-                        move || peers.stored_logs.stored(member).entries.saturating_sub(1);
-                    tokio::spawn(retained.follow(last_stored));
-                }
-                Err(error) => self.snapshot_check.check(error, &checkpoint).await,
-            }
-            // Every failure becomes `Unreachable`, which openraft retries. Other errors would end
-            // the Raft core, while this member may still be needed.
-            sent.map_err(|_| {
-                StreamingError::Unreachable(Unreachable::from_string(
-                    "the snapshot transfer failed",
-                ))
-            })
-        };
-        tokio::select! {
+        let answer = tokio::select! {
             biased;
-            closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = send => sent,
-        }
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            answer = self.snapshots.send(self.peer, client, vote, snapshot) => answer,
+        };
+        // Every failure becomes `Unreachable`, which openraft retries. Other errors would end the
+        // Raft core, while this member may still be needed.
+        answer.ok_or_else(|| {
+            StreamingError::Unreachable(Unreachable::from_string("the snapshot transfer failed"))
+        })
     }
 
     async fn transfer_leader(

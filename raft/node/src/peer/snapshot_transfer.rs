@@ -51,13 +51,15 @@ fn peer_error(status: Status) -> TransferError {
     }
 }
 
-/// Sends a checkpoint to a peer and waits until it is installed there.
+/// Sends a checkpoint to a peer and waits until it is installed there. `on_answer` is called once
+/// the peer has said that it takes one.
 pub(crate) async fn send(
     mut client: Client,
     header: Option<pb::Header>,
     headers: &MessageHeaders,
     vote: Vote,
     snapshot: SnapshotOf<TypeConfig, Checkpoint>,
+    on_answer: impl FnOnce(),
 ) -> Result<SnapshotResponse<TypeConfig>, TransferError> {
     let checkpoint = snapshot.snapshot;
     let leader = Some(convert::vote_to_pb(&vote));
@@ -70,6 +72,7 @@ pub(crate) async fn send(
     {
         return Err(TransferError::NotStarted(status));
     }
+    on_answer();
 
     // The answer to the real offer says how much of each file the peer has already.
     let files = cached_list(&checkpoint).await.map_err(TransferError::Unreadable)?;
@@ -540,9 +543,8 @@ mod tests {
             snapshot: checkpoint.clone(),
         };
         let client = Client::new(PeerChannel::Tls(dead));
-        let sent =
-            send(client, None, &MessageHeaders::default(), Vote::new_committed(1, 2), snapshot)
-                .await;
+        let (headers, vote) = (MessageHeaders::default(), Vote::new_committed(1, 2));
+        let sent = send(client, None, &headers, vote, snapshot, || panic!("an answer")).await;
         assert!(matches!(sent, Err(TransferError::NotStarted(_))), "{sent:?}");
         assert_eq!(checkpoint.files(), None);
 

@@ -29,9 +29,10 @@ use crate::peer::address_book::AddressBook;
 use crate::peer::certificates::revocations::Revocations;
 use crate::peer::connections::Peers;
 use crate::peer::headers::MessageHeaders;
-use crate::peer::network::{PeerNetworkFactory, SentSnapshotCheck};
+use crate::peer::network::PeerNetworkFactory;
 use crate::peer::service::grpc::PeerService;
 use crate::peer::service::listener::{PeerListener, ServerCertificate};
+use crate::peer::snapshot_sender::SnapshotSender;
 use crate::peer::snapshot_transfer::SnapshotReceiver;
 use crate::peer::state_push::{self, PushInbox, PushPort};
 use crate::raft::Raft;
@@ -341,12 +342,14 @@ impl Core {
             .await
             .map_err(|error| StartError::Raft(format!("replaying the log: {error}")))?;
         peers.headers.levels.open(applied.clone());
-        let snapshot_check = SentSnapshotCheck {
+        let snapshots = SnapshotSender {
+            peers: peers.clone(),
+            retention,
             health: files.health,
             storage: files.storage,
             keyring: config.keyring.clone(),
         };
-        let network = PeerNetworkFactory { peers: peers.clone(), snapshot_check, retention };
+        let network = PeerNetworkFactory { peers: peers.clone(), snapshots };
         let raft = Raft::build(identity.member, raft_config, network, log, machine)
             .await
             .map_err(|error| StartError::Raft(error.to_string()))?;

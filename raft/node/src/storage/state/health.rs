@@ -87,6 +87,14 @@ impl StateHealth {
         Ok(condition.generation)
     }
 
+    /// Returns when the present files were damaged or behind, and have been replaced.
+    pub(crate) async fn next_repair(&self) {
+        let mut condition = self.subscribe();
+        let generation = condition.borrow().generation;
+        // The sender lives in `self`.
+        drop(condition.wait_for(|now| now.generation != generation).await);
+    }
+
     pub(crate) fn set_has_repairer(&self) {
         self.condition.send_modify(|condition| condition.has_repairer = true);
     }
@@ -100,7 +108,7 @@ impl StateHealth {
     }
 
     /// Sound files that have every applied entry have replaced the earlier ones.
-    pub(super) fn replaced(&self) {
+    pub(crate) fn replaced(&self) {
         self.condition.send_modify(|condition| {
             let was_damaged = condition.damage.take().is_some();
             let was_behind = std::mem::take(&mut condition.is_behind);
