@@ -278,7 +278,8 @@ impl SnapshotReceiver {
         let resumes = offered.take().as_ref() == Some(&meta);
         let files = meta.files.clone();
         let held = run_blocking(move || {
-            if !resumes {
+            // A call that was dropped during its last check has still moved the files away.
+            if !resumes || !directory.exists() {
                 make_empty(&directory)?;
             }
             files.iter().map(|file| held_bytes(&directory.join(&file.name))).collect()
@@ -524,6 +525,23 @@ mod tests {
         let newer = meta(8, &[("a", b"abcdef")]);
         assert_eq!(receiver.offer(Some(&newer)).await.expect("an answer"), [0]);
         assert!(receiver.offer(Some(&meta(9, &[("../x", b"")]))).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_whose_files_were_moved_away_is_sent_again() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let receiver = receiver(directory.path());
+        let offer = meta(7, &[("a", b"abc")]);
+        receiver.offer(Some(&offer)).await.expect("an answer");
+        fs::write(receiver.partial().join("a"), b"abc").expect("the file");
+        verify_and_move(&receiver.partial(), &offer.files, &directory.path().join("complete"))
+            .expect("a whole snapshot");
+
+        assert_eq!(receiver.offer(Some(&offer)).await.expect("an answer"), [0]);
+        let data = Bytes::from_static(b"abc");
+        let chunk =
+            pb::SnapshotChunk { checksum: crc32c::crc32c(&data), data, ..Default::default() };
+        store_chunk(&receiver.partial(), &offer, chunk).await.expect("a place for it");
     }
 
     #[tokio::test]
