@@ -163,7 +163,7 @@ mod tests {
 
         let path = directory.join("snapshot");
         sender.storage.checkpoint(&path).expect("a checkpoint");
-        let checkpoint = Checkpoint::received(path, sender.storage.clone(), keyring).await;
+        let checkpoint = Checkpoint::incoming(path).checked(sender.storage.clone(), keyring).await;
         let snapshot = SnapshotOf::<TypeConfig, _> {
             meta: SnapshotMeta::default(),
             snapshot: checkpoint.expect("a sound checkpoint"),

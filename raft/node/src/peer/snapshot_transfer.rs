@@ -278,8 +278,7 @@ impl SnapshotReceiver {
         let resumes = offered.take().as_ref() == Some(&meta);
         let files = meta.files.clone();
         let held = run_blocking(move || {
-            // A call that was dropped during its last check has still moved the files away.
-            if !resumes || !directory.exists() {
+            if !resumes {
                 make_empty(&directory)?;
             }
             files.iter().map(|file| held_bytes(&directory.join(&file.name))).collect()
@@ -298,7 +297,7 @@ impl SnapshotReceiver {
         mut chunks: impl Stream<Item = Result<pb::SnapshotChunk, Status>> + Unpin,
     ) -> Result<(u64, Vote, SnapshotOf<TypeConfig, Checkpoint>), Status> {
         let mut offers = self.offers.subscribe();
-        let mut offered = self.offered.lock().await;
+        let mut offered = self.offered.clone().lock_owned().await;
         let mut next = async || {
             tokio::select! {
                 biased;
@@ -337,18 +336,21 @@ impl SnapshotReceiver {
         let number = self.completed.fetch_add(1, Ordering::Relaxed);
         let complete = self.directory.join(number.to_string());
         let partial = self.partial();
-        let target = complete.clone();
-        let verified = run_blocking(move || verify_and_move(&partial, &meta.files, &target)).await;
-        // Partial files belong to no offer from now on.
-        *offered = None;
-        verified.map_err(|error| match error.kind() {
+        // This work goes on if the call is dropped, so it owns the lock and the new directory.
+        let moved = run_blocking(move || {
+            // Partial files belong to no offer from now on.
+            *offered = None;
+            let complete = Checkpoint::incoming(complete);
+            verify_and_move(&partial, &meta.files, complete.path())?;
+            Ok((complete, offered))
+        });
+        let (complete, _offered) = moved.await.map_err(|error| match error.kind() {
             io::ErrorKind::InvalidData => self.refuse(&format!("it is not what was sent: {error}")),
             _ => Status::internal(format!("keeping a snapshot: {error}")),
         })?;
 
         // Check that they hold a sound state, at the offered position.
-        let received =
-            Checkpoint::received(complete, self.storage.clone(), self.keyring.clone()).await;
+        let received = complete.checked(self.storage.clone(), self.keyring.clone()).await;
         let snapshot = received.map_err(|error| self.refuse_unreadable(&error))?;
         let position = snapshot.position().map_err(|e| self.refuse(&e.to_string()))?;
         if position.as_ref() != Some(&raft_meta) {
@@ -527,21 +529,54 @@ mod tests {
         assert!(receiver.offer(Some(&meta(9, &[("../x", b"")]))).await.is_err());
     }
 
-    #[tokio::test]
-    async fn a_snapshot_whose_files_were_moved_away_is_sent_again() {
+    fn headers() -> MessageHeaders {
+        MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() }
+    }
+
+    /// The chunk with which member 2 begins a transfer.
+    fn first_chunk(meta: &pb::SnapshotMeta) -> pb::SnapshotChunk {
+        pb::SnapshotChunk {
+            header: MessageHeaders { id: 2, ..headers() }.to(1),
+            leader: Some(convert::vote_to_pb(&Vote::new_committed(1, 2))),
+            meta: Some(meta.clone()),
+            ..pb::SnapshotChunk::default()
+        }
+    }
+
+    #[test]
+    fn a_call_that_is_dropped_in_its_last_check_leaves_nothing() {
         let directory = tempfile::tempdir().expect("a directory");
         let receiver = receiver(directory.path());
-        let offer = meta(7, &[("a", b"abc")]);
-        receiver.offer(Some(&offer)).await.expect("an answer");
-        fs::write(receiver.partial().join("a"), b"abc").expect("the file");
-        verify_and_move(&receiver.partial(), &offer.files, &directory.path().join("complete"))
-            .expect("a whole snapshot");
+        // Blocking work runs in the order in which it comes.
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build();
+        runtime.expect("a runtime").block_on(async {
+            let files = meta(7, &[("a", b"abc")]).files;
+            let offer = convert::snapshot_meta_to_pb(&SnapshotMeta::default(), files);
+            receiver.offer(Some(&offer)).await.expect("an answer");
+            fs::write(receiver.partial().join("a"), b"abc").expect("the file");
 
-        assert_eq!(receiver.offer(Some(&offer)).await.expect("an answer"), [0]);
-        let data = Bytes::from_static(b"abc");
-        let chunk =
-            pb::SnapshotChunk { checksum: crc32c::crc32c(&data), data, ..Default::default() };
-        store_chunk(&receiver.partial(), &offer, chunk).await.expect("a place for it");
+            let headers = headers();
+            let chunks = futures::stream::iter([Ok(first_chunk(&offer))]);
+            let mut call = Box::pin(receiver.receive(&headers, chunks));
+            // The call gets as far as its search for short files, and then its last check.
+            let mut gate = None;
+            for _ in 0..2 {
+                drop(gate.take());
+                run_blocking(|| Ok(())).await.expect("the earlier work is done");
+                let (open, opened) = std::sync::mpsc::channel::<()>();
+                tokio::task::spawn_blocking(move || opened.recv());
+                gate = Some(open);
+                assert!(futures::poll!(&mut call).is_pending());
+            }
+            drop(call);
+            drop(gate);
+
+            assert_eq!(receiver.offer(Some(&offer)).await.expect("an answer"), [0]);
+            run_blocking(|| Ok(())).await.expect("the removal is done");
+        });
+
+        let left = fs::read_dir(&receiver.directory).expect("a directory").flatten();
+        assert_eq!(left.map(|entry| entry.path()).collect::<Vec<_>>(), [receiver.partial()]);
     }
 
     #[tokio::test]
@@ -550,7 +585,8 @@ mod tests {
         let SnapshotReceiver { storage, keyring, .. } = receiver(directory.path());
         let source = directory.path().join("source");
         storage.checkpoint(&source).expect("a checkpoint");
-        let checkpoint = Checkpoint::received(source.clone(), storage, keyring)
+        let checkpoint = Checkpoint::incoming(source.clone())
+            .checked(storage, keyring)
             .await
             .expect("a sound checkpoint");
 
@@ -598,9 +634,6 @@ mod tests {
     async fn dropping_an_earlier_snapshot_keeps_the_files_of_a_later_one() {
         let directory = tempfile::tempdir().expect("a directory");
         let receiver = receiver(directory.path());
-        let headers =
-            MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
-        let sender = MessageHeaders { id: 2, ..headers.clone() };
         let mut received = Vec::new();
         for number in 0..2 {
             let source = directory.path().join(format!("source-{number}"));
@@ -608,25 +641,14 @@ mod tests {
             let files = list(&source).expect("its files");
             let meta = convert::snapshot_meta_to_pb(&SnapshotMeta::default(), files);
             receiver.offer(Some(&meta)).await.expect("an answer");
-            let first = pb::SnapshotChunk {
-                header: sender.to(1),
-                leader: Some(convert::vote_to_pb(&Vote::new_committed(1, 2))),
-                meta: Some(meta.clone()),
-                ..pb::SnapshotChunk::default()
-            };
+            let first = first_chunk(&meta);
             let chunks = meta.files.iter().zip(0..).map(|(file, number)| {
                 let data = fs::read(source.join(&file.name)).expect("a file");
-                let (checksum, header) = (crc32c::crc32c(&data), sender.to(1));
-                pb::SnapshotChunk {
-                    header,
-                    file: number,
-                    checksum,
-                    data: data.into(),
-                    ..first.clone()
-                }
+                let checksum = crc32c::crc32c(&data);
+                pb::SnapshotChunk { file: number, checksum, data: data.into(), ..first.clone() }
             });
             let chunks = futures::stream::iter([first.clone()].into_iter().chain(chunks).map(Ok));
-            let (_, _, snapshot) = receiver.receive(&headers, chunks).await.expect("a snapshot");
+            let (_, _, snapshot) = receiver.receive(&headers(), chunks).await.expect("a snapshot");
             received.push(snapshot.snapshot);
         }
         let later = received.pop().expect("the second");
@@ -641,16 +663,7 @@ mod tests {
         let receiver = receiver(directory.path());
         let offer = meta(7, &[("a", b"abcdef")]);
         receiver.offer(Some(&offer)).await.expect("an answer");
-        let headers =
-            MessageHeaders { cluster: "c".to_owned(), id: 1, ..MessageHeaders::default() };
-        let sender = MessageHeaders { id: 2, ..headers.clone() };
-        let leader = Some(convert::vote_to_pb(&Vote::new_committed(1, 2)));
-        let first = pb::SnapshotChunk {
-            header: sender.to(1),
-            leader,
-            meta: Some(offer),
-            ..pb::SnapshotChunk::default()
-        };
+        let (headers, first) = (headers(), first_chunk(&offer));
         // Nothing more ever comes, and nobody says so.
         let silent = futures::stream::iter([Ok(first)]).chain(futures::stream::pending());
         let hanging = tokio::spawn({

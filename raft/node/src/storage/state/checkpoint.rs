@@ -72,18 +72,22 @@ impl Checkpoint {
         }))
     }
 
-    /// A checkpoint from a peer. The peer may have read damaged files, so all of it is read and
-    /// checked here, as at a start. Installing it moves its files away.
-    pub(crate) async fn received(
-        path: PathBuf,
+    /// A checkpoint from a peer. Installing it moves its files away, and dropping it removes them.
+    pub(crate) fn incoming(path: PathBuf) -> Self {
+        let checkpoint = Self::at(path);
+        checkpoint.mark_obsolete();
+        checkpoint
+    }
+
+    /// The peer may have read damaged files, so all of it is read and checked here, as at a start.
+    pub(crate) async fn checked(
+        self,
         storage: Arc<dyn StateStorage>,
         keyring: Arc<dyn Keyring>,
     ) -> io::Result<Self> {
-        let checkpoint = Self::at(path);
-        checkpoint.mark_obsolete();
-        let verified = checkpoint.verify_checkpoint(storage, keyring).await?;
-        *checkpoint.0.verified.lock() = Some(verified);
-        Ok(checkpoint)
+        let verified = self.verify_checkpoint(storage, keyring).await?;
+        *self.0.verified.lock() = Some(verified);
+        Ok(self)
     }
 
     /// Reads and checks all of it, on a thread of its own.
