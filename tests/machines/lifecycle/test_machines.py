@@ -83,6 +83,7 @@ class Machines(InstallationCase):
         self.assertEqual(self.attempt("m1", "taskset -c 0 trireme --version").stderr, "")
         self.start_pods()
         self.containerd_restarts_only_for_a_change()
+        self.a_wrong_runtime_is_refused()
         self.chain_a_plugin()
         self.reboot_with_hook()
         self.passes("m1", "kubectl exec bare -- cat /proc/sys/net/core/somaxconn | grep -x 777")
@@ -133,6 +134,19 @@ class Machines(InstallationCase):
         self.on("m1", """cp -r /media/runtime /var/lib/newer; echo >>/var/lib/newer/bin/containerd
             trireme install --runtime-dir=/var/lib/newer
             cmp /var/lib/newer/bin/containerd /proc/$(pgrep -nx containerd)/exe""")
+        self.on("m1", """echo >>/var/lib/newer/bin/containerd
+            trireme install --runtime-dir=/var/lib/newer --server-setting=backup-every=7h
+            cmp /var/lib/newer/bin/containerd /proc/$(pgrep -nx containerd)/exe""")
+
+    def a_wrong_runtime_is_refused(self) -> None:
+        before = self.on("m1", "pgrep -x containerd")
+        self.on("m1", "cp -r /media/runtime /var/lib/cut; truncate -s 1M /var/lib/cut/bin/containerd")
+        for directory, message in [("/nowhere", "/nowhere/bin has none of"), ("/media/runtime/bin", "/media/runtime/bin/bin has none of"),
+                                   ("/var/lib/cut", "/var/lib/cut/bin/containerd --version")]:
+            refused = self.attempt("m1", f"trireme install --runtime-dir={directory}")
+            self.assertNotEqual(refused.returncode, 0)
+            self.assertIn(message, refused.stderr)
+        self.assertEqual(self.on("m1", "pgrep -x containerd"), before)
 
     def chain_a_plugin(self) -> None:
         plugins = cached("cni-plugins", lambda root: unpack("containernetworking-plugins", root))

@@ -177,6 +177,7 @@ fn changes_only_master(args: &Args, installation: &Installation, is_upgrade: boo
         && !has_more
         && (units::is_outdated(units::MASTER) || !units::is_enabled(units::NODE))
         && !units::is_outdated(units::NODE)
+        && args.runtime_dir.as_deref().is_none_or(runtime::is_in_place)
 }
 
 /// Copies this program into place. Returns whether it replaces another build of a complete

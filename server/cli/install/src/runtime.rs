@@ -76,15 +76,19 @@ fn find(name: &str) -> Option<PathBuf> {
 }
 
 impl Installation {
-    /// The programs that the node lacks, each with its package.
-    pub fn missing_programs(&self) -> Vec<(&'static str, &'static str)> {
+    fn needed_programs(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         let count = if self.node_settings.contains_key("container-runtime-endpoint") {
             1
         } else {
             PROGRAMS.len()
         };
+        PROGRAMS.into_iter().take(count)
+    }
+
+    /// The programs that the node lacks, each with its package.
+    pub fn missing_programs(&self) -> Vec<(&'static str, &'static str)> {
         let is_suse = manager().is_some_and(|manager| manager.program == "zypper");
-        let missing = PROGRAMS.into_iter().take(count).filter(|(name, _)| find(name).is_none());
+        let missing = self.needed_programs().filter(|(name, _)| find(name).is_none());
         missing
             .map(|(name, package)| {
                 (name, if is_suse && name == "ctr" { "containerd-ctr" } else { package })
@@ -102,8 +106,20 @@ pub fn check(args: &Args, installation: &Installation) -> Result<()> {
         installation.missing_programs().into_iter().map(|(name, _)| name).collect();
     match &args.runtime_dir {
         Some(directory) => {
-            names.retain(|name| !directory.join("bin").join(name).is_file());
-            ensure!(names.is_empty(), "{}/bin lacks {}", directory.display(), names.join(", "));
+            let bin = directory.join("bin");
+            let has = |name: &str| bin.join(name).is_file();
+            names.retain(|name| !has(name));
+            ensure!(names.is_empty(), "{} lacks {}", bin.display(), names.join(", "));
+            ensure!(
+                PROGRAMS.iter().any(|(name, _)| has(name)),
+                "{} has none of {}",
+                bin.display(),
+                PROGRAMS.map(|(name, _)| name).join(", ")
+            );
+            // They replace programs that work.
+            for (name, _) in installation.needed_programs().filter(|(name, _)| has(name)) {
+                output(&[&bin.join(name).to_string_lossy(), "--version"])?;
+            }
         }
         None => ensure!(
             names.is_empty() || manager().is_some(),
@@ -134,14 +150,16 @@ fn check_nft(program: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies `--runtime-dir`, unless its programs are in place.
-fn copy(steps: &Steps, directory: &Path) -> Result<()> {
-    let mut programs = fs::read_dir(directory.join("bin")).into_iter().flatten().flatten();
-    let is_in_place = |program: fs::DirEntry| {
+/// Whether the installation has the programs of this `--runtime-dir`.
+pub fn is_in_place(directory: &Path) -> bool {
+    fs::read_dir(directory.join("bin")).into_iter().flatten().flatten().all(|program| {
         fs::read(program.path()).ok()
             == fs::read(own_dir().join("bin").join(program.file_name())).ok()
-    };
-    if programs.all(is_in_place) {
+    })
+}
+
+fn copy(steps: &Steps, directory: &Path) -> Result<()> {
+    if is_in_place(directory) {
         return Ok(());
     }
 
