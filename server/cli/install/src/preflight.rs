@@ -46,6 +46,9 @@ pub async fn check(args: &Args, changes_cluster: bool) -> Result<Installation> {
     if !changes_cluster && let Some(earlier) = earlier.clone().filter(Installation::is_established)
     {
         check_agreement(args, &earlier, &mut errors);
+        if earlier.is_node && args.runtime_dir.is_some() {
+            errors.collect(runtime::check(args, &earlier));
+        }
         return errors.into_result().map(|()| earlier);
     }
 
