@@ -137,12 +137,18 @@ class Machines(InstallationCase):
         self.on("m1", """echo >>/var/lib/newer/bin/containerd
             trireme install --runtime-dir=/var/lib/newer --server-setting=backup-every=7h
             cmp /var/lib/newer/bin/containerd /proc/$(pgrep -nx containerd)/exe""")
+        self.on("m1", """mkdir -p /var/lib/newer/lib; echo >/var/lib/newer/lib/added
+            trireme install --runtime-dir=/var/lib/newer
+            test -e "$(dirname "$(readlink /proc/$(pgrep -nx containerd)/exe)")/../lib/added"
+            """)
 
     def a_wrong_runtime_is_refused(self) -> None:
         before = self.on("m1", "pgrep -x containerd")
         self.on("m1", "cp -r /media/runtime /var/lib/cut; truncate -s 1M /var/lib/cut/bin/containerd")
+        self.on("m1", "cp -r /media/runtime /var/lib/shim; truncate -s 1M /var/lib/shim/bin/containerd-shim-runc-v2")
         for directory, message in [("/nowhere", "/nowhere/bin has none of"), ("/media/runtime/bin", "/media/runtime/bin/bin has none of"),
-                                   ("/var/lib/cut", "/var/lib/cut/bin/containerd --version")]:
+                                   ("/var/lib/cut", "/var/lib/cut/bin/containerd --version"),
+                                   ("/var/lib/shim", "/var/lib/shim/bin/containerd-shim-runc-v2 -v")]:
             refused = self.attempt("m1", f"trireme install --runtime-dir={directory}")
             self.assertNotEqual(refused.returncode, 0)
             self.assertIn(message, refused.stderr)

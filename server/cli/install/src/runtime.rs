@@ -15,6 +15,8 @@ use crate::steps::{Steps, output};
 /// Each program, and its package. All but the first are only for the agent's own containerd.
 const PROGRAMS: [(&str, &str); 4] =
     [("nft", "nftables"), ("containerd", "containerd"), ("ctr", "containerd"), ("runc", "runc")];
+/// containerd starts every pod through this program, which comes in the same package.
+const SHIM: &str = "containerd-shim-runc-v2";
 /// The oldest nft with which the node's rules were loaded.
 const NFT_MIN: [u32; 3] = [0, 9, 8];
 
@@ -120,6 +122,9 @@ pub fn check(args: &Args, installation: &Installation) -> Result<()> {
             for (name, _) in installation.needed_programs().filter(|(name, _)| has(name)) {
                 output(&[&bin.join(name).to_string_lossy(), "--version"])?;
             }
+            if has(SHIM) {
+                output(&[&bin.join(SHIM).to_string_lossy(), "-v"])?;
+            }
         }
         None => ensure!(
             names.is_empty() || manager().is_some(),
@@ -150,12 +155,16 @@ fn check_nft(program: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Whether the installation has the programs of this `--runtime-dir`.
+/// Whether the installation has the programs and libraries of this `--runtime-dir`.
 pub fn is_in_place(directory: &Path) -> bool {
-    fs::read_dir(directory.join("bin")).into_iter().flatten().flatten().all(|program| {
-        fs::read(program.path()).ok()
-            == fs::read(own_dir().join("bin").join(program.file_name())).ok()
-    })
+    is_copied(directory, &own_dir())
+}
+
+fn is_copied(from: &Path, to: &Path) -> bool {
+    match fs::read_dir(from) {
+        Ok(entries) => entries.flatten().all(|it| is_copied(&it.path(), &to.join(it.file_name()))),
+        Err(_) => fs::read(from).ok() == fs::read(to).ok(),
+    }
 }
 
 fn copy(steps: &Steps, directory: &Path) -> Result<()> {
