@@ -203,8 +203,13 @@ impl World {
         };
         let first: Vec<Member> = (1..=self.settings.members).map(member).collect();
         let id = machine.id;
-        // A machine that joins knows the addresses of all current members.
-        let others = self.ids().into_iter().filter(|other| *other != id);
+        // A machine that joins knows the addresses of all current members. The last one that is left
+        // still has an address in its settings.
+        let mut others: Vec<u64> = self.ids().into_iter().filter(|other| *other != id).collect();
+        if others.is_empty() {
+            others.push(1);
+        }
+        let peers = others.into_iter().map(address).collect();
         let member_list = raft_node::MemberList {
             peers: machine.member_list.iter().copied().map(address).collect(),
             stored: machine.listed_position(),
@@ -224,7 +229,7 @@ impl World {
             etcd_url: String::new(),
             data_dir: machine.directory.clone(),
             peer_listen: ([127, 0, 0, 1], 2380).into(),
-            peers: if machine.is_first { Vec::new() } else { others.map(address).collect() },
+            peers: if machine.is_first { Vec::new() } else { peers },
             initial_members: if machine.is_first { first } else { Vec::new() },
             tls: watch::channel(PeerTls::default()).1,
             keyring: Arc::new(TestKeyring),

@@ -157,7 +157,7 @@ impl SimulatedWorld for DiskLossWorld {
         faults::make_room(injector);
 
         // All members that a founder knows may be gone. Then its operator gives it the current
-        // addresses.
+        // addresses, if there are any.
         let sound: BTreeSet<u64> = injector.sound().into_keys().collect();
         let founders = injector.world.settings.members;
         for id in injector.world.ids() {
@@ -165,7 +165,7 @@ impl SimulatedWorld for DiskLossWorld {
             let mut others = sound.iter().filter(|other| **other != id);
             let knows_one =
                 others.any(|other| *other <= founders || machine.member_list.contains(other));
-            if machine.is_first && machine.is_damaged && !knows_one {
+            if machine.is_first && machine.is_damaged && !knows_one && !sound.is_empty() {
                 machine.member_list.extend(&sound);
                 injector.world.crash(id, false);
             }
