@@ -225,8 +225,11 @@ impl SymptomTimers {
 }
 
 /// Writes go on until the successor leads: the reserve is large enough for them.
+///
+/// A full follower reports last, because it lags. Without a wait for that: this leader hands over to
+/// a damaged voter, which hears that no quorum has room, and hands back.
 fn disk_with_room(seen: &Observation) -> Option<MemberId> {
-    if !seen.cluster.is_too_full_to_lead(seen.own()?) {
+    if !seen.cluster.is_too_full_to_lead(seen.own()?) || seen.cluster.awaits_disk_reports() {
         return None;
     }
     successor::choose(seen, Goal::MostServed, |voter| seen.cluster.has_room(voter))

@@ -228,6 +228,11 @@ impl ClusterView {
         self.is_full(voter) && self.disks.has_quorum_with_room()
     }
 
+    /// Whether it is too soon after the election to tell whether a quorum has room.
+    pub(crate) fn awaits_disk_reports(&self) -> bool {
+        self.leading_for < self.policy.fresh && self.disks.is_undecided()
+    }
+
     /// Whether a damaged leader would hand over to this voter.
     pub(crate) fn is_sound_successor(&self, voter: &MemberView) -> bool {
         let has_reported = self.has_room(voter) || self.is_full(voter);

@@ -20,4 +20,9 @@ impl DiskReports {
     pub(crate) fn has_quorum_with_room(&self) -> bool {
         self.voters - self.full.len() >= majority(self.voters)
     }
+
+    /// Whether that depends on voters that have yet to report.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.has_quorum_with_room() && self.with_room.len() < majority(self.voters)
+    }
 }

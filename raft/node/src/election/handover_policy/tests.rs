@@ -64,6 +64,13 @@ fn full_follower(seen: &mut Observation, ms: u64) {
     voter(seen, 2).report.received_bytes = ms;
 }
 
+/// The term has just begun, and only 2 has reported on its disk.
+fn new_and_full(seen: &mut Observation, ms: u64) {
+    seen.cluster.leading_for = Duration::from_millis(ms);
+    seen.cluster.disks.with_room.remove(&3);
+    fill_disks(seen, &[1]);
+}
+
 /// No quorum has answered for this long.
 fn unanswered(seen: &mut Observation, ms: u64) {
     let age = Duration::from_millis(ms);
@@ -82,7 +89,7 @@ fn flapping(seen: &mut Observation, ms: u64) {
 #[test]
 fn a_leader_gives_way_for_a_fault_that_lasts() {
     let across = |reason| TransferWithoutCatchUp { same_side: BTreeSet::new(), reason };
-    let cases: [(&str, Fault, u64, Action); 15] = [
+    let cases: [(&str, Fault, u64, Action); 17] = [
         (
             "3 connects to a quorum with room",
             full_follower,
@@ -131,6 +138,21 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
             0,
             Transfer { to: id(2), reason: FullDisk },
         ),
+        (
+            "a new leader is full, and 3 never reports",
+            |seen, ms| new_and_full(seen, ms),
+            1500,
+            Transfer { to: id(2), reason: FullDisk },
+        ),
+        (
+            "the same, and 3 reports room",
+            |seen, ms| {
+                new_and_full(seen, ms);
+                seen.cluster.disks.with_room.extend((ms >= 200).then_some(3));
+            },
+            200,
+            Transfer { to: id(3), reason: FullDisk },
+        ),
         ("a stuck log", stuck_disk, 1500, Transfer { to: id(3), reason: StuckDisk }),
         (
             "a stuck apply",
@@ -177,7 +199,7 @@ fn a_leader_gives_way_for_a_fault_that_lasts() {
 
 #[test]
 fn a_leader_stays_where_no_other_would_do_better() {
-    let cases: [(&str, Fault); 16] = [
+    let cases: [(&str, Fault); 17] = [
         ("no fault", |_, _| {}),
         ("a full follower, and two voters are dead", |seen, ms| {
             full_follower(seen, ms);
@@ -196,6 +218,10 @@ fn a_leader_stays_where_no_other_would_do_better() {
         ("a full disk, and the others have yet to report", |seen, _| {
             fill_disks(seen, &[1]);
             seen.cluster.disks.with_room.clear();
+        }),
+        ("a new leader is full, and 3 reports late that it is too", |seen, ms| {
+            new_and_full(seen, ms);
+            seen.cluster.disks.full.extend((ms >= 200).then_some(3));
         }),
         ("a locked-out follower, and the third is full", |seen, ms| {
             locked_out(seen, ms);
