@@ -122,7 +122,7 @@ pub fn check(args: &Args, installation: &Installation) -> Result<()> {
             for (name, _) in installation.needed_programs().filter(|(name, _)| has(name)) {
                 output(&[&bin.join(name).to_string_lossy(), "--version"])?;
             }
-            if has(SHIM) {
+            if has(SHIM) && installation.needed_programs().any(|(name, _)| name == "containerd") {
                 output(&[&bin.join(SHIM).to_string_lossy(), "-v"])?;
             }
         }
@@ -160,11 +160,16 @@ pub fn is_in_place(directory: &Path) -> bool {
     is_copied(directory, &own_dir())
 }
 
-fn is_copied(from: &Path, to: &Path) -> bool {
-    match fs::read_dir(from) {
-        Ok(entries) => entries.flatten().all(|it| is_copied(&it.path(), &to.join(it.file_name()))),
-        Err(_) => fs::read(from).ok() == fs::read(to).ok(),
-    }
+/// Links are not followed, because they are copied as links.
+fn is_copied(directory: &Path, copy: &Path) -> bool {
+    fs::read_dir(directory).into_iter().flatten().flatten().all(|entry| {
+        let (from, to) = (entry.path(), copy.join(entry.file_name()));
+        match fs::read_link(&from) {
+            Ok(target) => fs::read_link(&to).is_ok_and(|copied| copied == target),
+            Err(_) if from.is_dir() => is_copied(&from, &to),
+            Err(_) => fs::read(&from).ok() == fs::read(&to).ok(),
+        }
+    })
 }
 
 fn copy(steps: &Steps, directory: &Path) -> Result<()> {
@@ -231,5 +236,28 @@ pub fn remove_packages(steps: &Steps, installation: &Installation) -> Result<()>
             steps.run(&[manager.remove_command, &packages].concat())
         }
         _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn a_copy_has_every_file_and_the_same_links() {
+        let root = tempfile::tempdir().unwrap();
+        let [given, copy] = ["given", "far/copy"].map(|name| root.path().join(name));
+        fs::write(root.path().join("outside"), "only beside the original").unwrap();
+        for directory in [&given, &copy] {
+            fs::create_dir_all(directory.join("lib")).unwrap();
+            fs::write(directory.join("lib/nft"), "1").unwrap();
+            symlink("../outside", directory.join("out")).unwrap();
+            symlink(".", directory.join("usr")).unwrap();
+        }
+        assert!(is_copied(&given, &copy));
+        fs::write(given.join("lib/nft"), "2").unwrap();
+        assert!(!is_copied(&given, &copy));
     }
 }
