@@ -95,6 +95,14 @@ impl<A: Clone + Default + Ord> MembershipCheck<A> {
         self.witnesses(log).chain(self.configured()).cloned().collect()
     }
 
+    /// The witnesses that have not replied, until the wait for them has passed.
+    pub fn awaited_witnesses(&self, log: &Log<A>) -> BTreeSet<A> {
+        if !self.is_checking() || self.is_overdue {
+            return BTreeSet::new();
+        }
+        self.witnesses(log).filter(|peer| !self.replies.contains_key(peer)).cloned().collect()
+    }
+
     /// Takes in a peer's reply. What a peer has said still counts after its process has ended.
     pub fn hear(&mut self, address: A, mut reply: Reply<A>) {
         // A stranger that follows this member's id may follow a clone of it, which must not stop

@@ -226,13 +226,7 @@ impl<A: Clone + Default + Ord> MembershipCheck<A> {
     /// Prevents: A and B commit a write, and an older copy of A is put back. C answers first, and
     /// gets A's vote before B's answer arrives.
     fn await_witnesses(&self, log: &Log<A>) -> Ruling<A> {
-        if !self.is_checking() || self.is_overdue {
-            return None;
-        }
-        let mut silent: Vec<A> =
-            self.witnesses(log).filter(|peer| !self.replies.contains_key(peer)).cloned().collect();
-        silent.sort();
-        silent.dedup();
+        let silent: Vec<A> = self.awaited_witnesses(log).into_iter().collect();
         (!silent.is_empty()).then_some(Decision::Wait(Wait::Witnesses(silent)))
     }
 

@@ -44,6 +44,13 @@ impl Faults {
         active.cut.insert((b, a));
     }
 
+    /// Undoes one [`Faults::cut`].
+    pub fn mend(&self, a: u64, b: u64) {
+        let mut active = self.active.lock();
+        active.cut.retain(|link| ![(a, b), (b, a)].contains(link));
+        active.waiting.drain(..).for_each(Waker::wake);
+    }
+
     /// Fails the connections that one member opens to another, as a firewall does. Those in the
     /// other direction work.
     pub fn block(&self, from: u64, to: u64) {

@@ -24,9 +24,8 @@ use crate::peer::hello::{TIMEOUT, hello};
 /// The pause between questions to one address. It can delay a start by this much.
 pub(super) const ASK_EVERY: Duration = Duration::from_millis(50);
 
-/// The pause between an active member's questions. It asks during every election, and must not slow
-/// that down.
-const ACTIVE_ASK_EVERY: Duration = Duration::from_millis(300);
+/// The pause between questions during an election or a repair, which they must not slow down.
+const BUSY_ASK_EVERY: Duration = Duration::from_millis(300);
 
 /// The timer counts in steps of this length, so that a stopped or busy process loses only one. It
 /// cannot hear replies meanwhile.
@@ -130,10 +129,11 @@ impl Inquiry {
 
     /// Whether every peer has replied or failed once.
     pub(super) fn has_tried_all(&self, log: &Log<String>) -> bool {
-        self.check
-            .questions(log)
-            .iter()
-            .all(|address| self.asked.get(address).is_some_and(|peer| peer.was_tried))
+        self.check.questions(log).iter().all(|address| self.has_tried(address))
+    }
+
+    pub(super) fn has_tried(&self, address: &str) -> bool {
+        self.asked.get(address).is_some_and(|peer| peer.was_tried)
     }
 
     /// The member that is expected at an address; 0 if that is not known.
@@ -147,7 +147,12 @@ impl Inquiry {
     /// Asks the peers, and returns after the next reply, call or timeout. It can be cancelled.
     pub(super) async fn listen(&mut self, peers: &Arc<Peers>, log: &Log<String>) {
         for address in self.check.questions(log) {
-            self.ask(peers, log, address);
+            let was_tried = self.has_tried(&address);
+            let pause = match self.check.stage() {
+                MemberStage::Active if was_tried || !log.is_ready => Some(BUSY_ASK_EVERY),
+                _ => was_tried.then_some(ASK_EVERY),
+            };
+            self.ask(peers, log, address, pause);
         }
 
         let limit = match self.check.stage() {
@@ -168,6 +173,20 @@ impl Inquiry {
         self.gate.deliver_calls(&mut self.check);
     }
 
+    /// Asks the awaited witnesses until it is cancelled. The timer stands still meanwhile.
+    pub(super) async fn listen_untimed(&mut self, peers: &Arc<Peers>, log: &Log<String>) -> ! {
+        self.step_end = None;
+        loop {
+            for address in self.check.awaited_witnesses(log) {
+                self.ask(peers, log, address, Some(BUSY_ASK_EVERY));
+            }
+            match self.questions.next().await {
+                Some(answer) => self.hear(answer),
+                None => std::future::pending().await,
+            }
+        }
+    }
+
     fn end_step(&mut self, limit: Duration) {
         self.step_end = None;
         self.waited += TIMER_STEP;
@@ -183,17 +202,19 @@ impl Inquiry {
         self.check.time_out();
     }
 
-    fn ask(&mut self, peers: &Arc<Peers>, log: &Log<String>, address: String) {
+    fn ask(
+        &mut self,
+        peers: &Arc<Peers>,
+        log: &Log<String>,
+        address: String,
+        pause: Option<Duration>,
+    ) {
         let to = self.id_at(log, &address);
         let asked = self.asked.entry(address.clone()).or_default();
         if std::mem::replace(&mut asked.is_pending, true) {
             return;
         }
 
-        let pause = match self.check.stage() {
-            MemberStage::Active if asked.was_tried || !log.is_ready => Some(ACTIVE_ASK_EVERY),
-            _ => asked.was_tried.then_some(ASK_EVERY),
-        };
         let entries =
             if *self.check.stage() == MemberStage::Checking { log.last.entries } else { 0 };
 

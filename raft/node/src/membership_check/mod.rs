@@ -6,5 +6,6 @@ mod empty_directory;
 pub(crate) mod facts;
 pub(crate) mod gate;
 pub(crate) mod inquiry;
+pub(crate) mod repairing;
 pub(crate) mod running;
 pub(crate) mod starting;

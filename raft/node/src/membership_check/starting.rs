@@ -75,6 +75,11 @@ impl Directory {
         }
     }
 
+    /// Begins the membership check.
+    pub(crate) fn inquiry(&self, config: &Arc<NodeConfig>, gate: Arc<Gate>) -> Inquiry {
+        Inquiry::new(config.clone(), self.disk(config), gate)
+    }
+
     fn disk(&self, config: &NodeConfig) -> Disk {
         let id = MemberId::new(self.identity().member);
         let birth = Birth::new(self.identity().birth);
@@ -132,10 +137,9 @@ pub(crate) async fn identify(
     config: &Arc<NodeConfig>,
     shared: &SharedParts,
     mut directory: Directory,
-    gate: Arc<Gate>,
+    mut inquiry: Inquiry,
     connect: impl Fn(u64, StoredMembership) -> Arc<Peers>,
 ) -> Result<Identified, OpenError> {
-    let mut inquiry = Inquiry::new(config.clone(), directory.disk(config), gate);
     let peers = connect(inquiry.check.id().map_or(0, MemberId::get), directory.membership());
     let log = directory.log(&peers);
     let begun = Instant::now();
@@ -237,13 +241,15 @@ async fn first_replies(
     peers: &Arc<Peers>,
     log: &Log<String>,
 ) -> Option<Loss> {
-    while !inquiry.has_tried_all(log) {
-        inquiry.listen(peers, log).await;
+    loop {
         if let Decision::Fence(loss) = inquiry.decide(log) {
             return Some(loss);
         }
+        if inquiry.has_tried_all(log) {
+            return None;
+        }
+        inquiry.listen(peers, log).await;
     }
-    None
 }
 
 async fn fence(

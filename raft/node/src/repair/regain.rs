@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_log::StateStore;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::config::NodeConfig;
@@ -33,13 +34,15 @@ const SALVAGE_EVERY: Duration = Duration::from_secs(10);
 /// Interval between log messages that this member still waits.
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
-/// Ends with a data directory that opens, or with the reason to fence it.
+/// Ends with a data directory that opens, or with the reason to fence it. No member is asked for
+/// its state before `may_fetch` is notified.
 pub(crate) async fn regain(
     config: &Arc<NodeConfig>,
     shared: &SharedParts,
     stateless: Stateless,
     peers: &Peers,
     inbox: PushInbox,
+    may_fetch: &Notify,
 ) -> Result<(), OpenError> {
     tracing::error!("this member's disk is damaged: {}", stateless.why);
     increment(&shared.metrics.state_damage_found);
@@ -51,7 +54,7 @@ pub(crate) async fn regain(
         .learn(stateless.membership.nodes().map(|(id, address)| (*id, &*address.name)));
 
     let regain = Regain { config, shared, stateless, workspace: Workspace::of(config) };
-    let source = regain.run(peers, inbox).await;
+    let source = regain.run(peers, inbox, may_fetch).await;
     regain.workspace.clear().await?;
     let source = source?;
     tracing::warn!("the state is repaired, from {source}");
@@ -69,7 +72,12 @@ struct Regain<'a> {
 
 impl Regain<'_> {
     /// Returns the source of the new state.
-    async fn run(&self, peers: &Peers, mut inbox: PushInbox) -> Result<&'static str, OpenError> {
+    async fn run(
+        &self,
+        peers: &Peers,
+        mut inbox: PushInbox,
+        may_fetch: &Notify,
+    ) -> Result<&'static str, OpenError> {
         let Stateless { why, membership, entries_min, .. } = &self.stateless;
         if *entries_min == 0 {
             self.use_empty_state().await?;
@@ -84,6 +92,7 @@ impl Regain<'_> {
             }
         }
 
+        may_fetch.notified().await;
         let mut wanted =
             Wanted { entries_min: *entries_min, accepts_loss: true, accepts_unchecked: true };
         let mut salvage_at = has_real_files.then(Instant::now);

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use planted_bugs::planted;
 use raft_log::{DataDirectory, Identity, Standing};
+use raft_membership::Position;
 use raft_state::ClusterMetadata;
 
 use crate::config::NodeConfig;
@@ -27,6 +28,8 @@ pub(crate) struct Stateless {
     pub(crate) membership: StoredMembership,
     /// The retired ids and the revocations.
     pub(crate) metadata: ClusterMetadata,
+    /// The end of its log, or of its lost state if that was ahead.
+    pub(crate) last: Position,
     /// A new state must have applied this many entries: the log lacks them.
     pub(crate) entries_min: u64,
     log: LogDisk,
@@ -55,7 +58,8 @@ impl Stateless {
 
         let applied = decode_applied(&standing.applied)?;
         let (purged, last) = log.range();
-        if position(last.max(applied.last_log_id)).lacks(config.member_list.stored) {
+        let end = position(last.max(applied.last_log_id));
+        if end.lacks(config.member_list.stored) {
             return Ok(None);
         }
         let [purged, last, applied_entries] =
@@ -72,6 +76,7 @@ impl Stateless {
             identity,
             membership,
             metadata: standing.metadata(),
+            last: end,
             entries_min,
             log,
             _lock: lock,

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use raft_log::Identity;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 
 use crate::config::NodeConfig;
 use crate::election::timeouts::Timeouts;
@@ -22,6 +22,9 @@ use crate::environment::threads::raft_thread::RaftThread;
 use crate::maintenance::Maintained;
 use crate::maintenance::scrub::Scrubber;
 use crate::members::feature_level::FeatureLevels;
+use crate::membership_check::gate::Gate;
+use crate::membership_check::inquiry::Inquiry;
+use crate::membership_check::repairing::EarlyCheck;
 use crate::membership_check::starting::{Directory, Identified, identify};
 use crate::node::Node;
 use crate::node::resources::{HeldResources, MemberThreads};
@@ -152,17 +155,17 @@ async fn start(config: NodeConfig, hooks: Hooks) -> Result<(Arc<Node>, HeldResou
     let levels = Arc::new(FeatureLevels::new(config.level));
     let connector = Connector { config: &config, shared: &shared, cluster, timeouts, levels };
     let connect = |id, membership| connector.connect(id, membership);
-    let directory = match opened {
+    let gate = port.service.gate.clone();
+    let (inquiry, directory) = match opened {
         Ok(directory) => {
             drop(inbox);
-            directory
+            (directory.inquiry(&config, gate), directory)
         }
         Err(stateless) => {
-            Box::pin(connector.reopen(*stateless, inbox)).await.map_err(open_error)?
+            Box::pin(connector.reopen(*stateless, inbox, gate)).await.map_err(open_error)?
         }
     };
-    let gate = port.service.gate.clone();
-    let identified = Box::pin(identify(&config, &shared, directory, gate, connect)).await;
+    let identified = Box::pin(identify(&config, &shared, directory, inquiry, connect)).await;
     let Identified { data, inquiry, founders } = identified.map_err(open_error)?;
 
     let peers = connect(data.identity.member, data.state.machine.membership());
@@ -241,18 +244,34 @@ struct Connector<'a> {
 
 impl Connector<'_> {
     /// Regains a state, and opens the data directory with it; or else fences the directory.
-    async fn reopen(&self, stateless: Stateless, inbox: PushInbox) -> Result<Directory, OpenError> {
+    async fn reopen(
+        &self,
+        stateless: Stateless,
+        inbox: PushInbox,
+        gate: Arc<Gate>,
+    ) -> Result<(Inquiry, Directory), OpenError> {
         let Self { config, shared, .. } = self;
         let peers = self.connect(stateless.identity.member, stateless.membership.clone());
-        let regained = regain(config, shared, stateless, &peers, inbox).await;
+        let mut check = EarlyCheck::begin(config, &stateless, &peers, gate.clone());
+        let may_fetch = Notify::new();
+        // `regain` is polled first: it loads the revocations.
+        let regained = tokio::select! {
+            biased;
+            regained = regain(config, shared, stateless, &peers, inbox, &may_fetch) => regained,
+            never = check.listen(&peers, &may_fetch) => never,
+        };
+        let inquiry = check.into_inquiry();
         peers.close();
-        match regained {
-            Ok(()) => Directory::open(config, shared).await,
+
+        let directory = match regained {
+            Ok(()) => Directory::open(config, shared).await?,
             Err(OpenError::Fenced(why)) => {
-                Ok(Directory::Fenced(FencedDirectory::lock(config).await?, why))
+                Directory::Fenced(FencedDirectory::lock(config).await?, why)
             }
-            Err(error) => Err(error),
-        }
+            Err(error) => return Err(error),
+        };
+        let is_repaired = matches!(directory, Directory::Opened(_));
+        Ok((if is_repaired { inquiry } else { directory.inquiry(config, gate) }, directory))
     }
 
     fn connect(&self, id: NodeId, membership: StoredMembership) -> Arc<Peers> {

@@ -11,7 +11,7 @@ use raft_node::{FEATURE_LEVEL, Node, Scrub, StartError};
 use raft_state::store::{PastRead, ReadError, Store};
 use raft_state::{Action, Command, Expect, KeyRange, ObjectCommand, Outcome, Payload, Revision};
 
-use crate::cluster::{Cluster, TIMEOUT, key, sees, wait_for};
+use crate::cluster::{Cluster, TIMEOUT, copy_directory, key, sees, wait_for};
 
 /// The length of a value: it fills a block of its own.
 const VALUE_BYTES: usize = 40_000;
@@ -354,4 +354,95 @@ async fn a_member_without_its_standing_is_fenced() {
     fs::remove_file(filled.cluster.config(3).data_dir.join("standing")).expect("a standing");
     filled.cluster.start_one(3).await;
     filled.cluster.wait_rejoined(3).await;
+}
+
+/// The order in which a member asks the others for a state puts the stale one first.
+const STALE: u64 = 1;
+const RESTORED: u64 = 2;
+const WITNESS: u64 = 3;
+
+/// Only the witness runs. The restored member is damaged too, and its repair from the stale one
+/// takes two seconds. Returns a write that only the witness has.
+async fn restored_and_damaged() -> (Cluster, String) {
+    let mut filled = Filled::start(3, Log::Purged, false).await;
+    let cluster = &mut filled.cluster;
+    cluster.stop(RESTORED).await;
+    let data = cluster.config(RESTORED).data_dir;
+    let copy = data.with_extension("copy");
+    copy_directory(&data, &copy);
+    cluster.start_one(RESTORED).await;
+    // A state of a later term makes the repair store a vote.
+    for leader in [STALE, WITNESS] {
+        cluster.create_one(leader).await;
+        cluster.node(leader).transfer(leader, Instant::now() + TIMEOUT).await.expect("a new term");
+    }
+    cluster.create_one(STALE).await;
+    cluster.stop(STALE).await;
+    let write = cluster.create_one(WITNESS).await;
+    cluster.stop(RESTORED).await;
+
+    copy_directory(&copy, &data);
+    fs::remove_dir_all(data.join("snapshots")).expect("its snapshots");
+    filled.flip(RESTORED, "a");
+    filled.cluster.faults.cut(STALE, WITNESS);
+    filled.cluster.faults.slow_disk(RESTORED, Duration::from_secs(2));
+    (filled.cluster, write)
+}
+
+/// Starts the restored member beside some events. It must be fenced, unless it has got the write.
+async fn start_restored(cluster: &Cluster, write: &str, events: impl Future<Output = ()>) {
+    let config = cluster.config(RESTORED);
+    let marker = config.data_dir.join("fenced");
+    let fenced = async {
+        events.await;
+        wait_for("the fence", || marker.exists().then_some(())).await;
+    };
+    tokio::select! {
+        () = fenced => {}
+        node = cluster.try_start(config) => {
+            let node = node.expect("a start");
+            let has_write = node.snapshot().get(&key(write)).is_some();
+            node.kill().await;
+            assert!(has_write, "it has started without an acknowledged write");
+        }
+    }
+}
+
+async fn wait_until_asked_for_state(node: &Node) {
+    let built = || node.metrics().snapshot_build_us.count();
+    let before = built();
+    wait_for("a request for the state", || (built() > before).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_witness_that_is_cut_off_during_a_repair_has_been_heard() {
+    let (mut cluster, write) = restored_and_damaged().await;
+    let stale = cluster.start_one(STALE).await;
+    let events = async {
+        wait_until_asked_for_state(&stale).await;
+        cluster.faults.cut(RESTORED, WITNESS);
+    };
+    start_restored(&cluster, &write, events).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_witness_that_is_reachable_only_during_a_repair_is_heard() {
+    let (mut cluster, write) = restored_and_damaged().await;
+    let stale = cluster.start_one(STALE).await;
+    let Cluster { faults, .. } = &cluster;
+    faults.cut(RESTORED, STALE);
+    faults.cut(RESTORED, WITNESS);
+    let data = cluster.config(RESTORED).data_dir;
+    let appears = async |name| wait_for(name, || data.join(name).exists().then_some(())).await;
+    let events = async {
+        // A salvage, which follows a search without an answer.
+        appears("repair").await;
+        faults.mend(RESTORED, STALE);
+        wait_until_asked_for_state(&stale).await;
+        faults.mend(RESTORED, WITNESS);
+        // The vote is stored, and the new state is about to be verified.
+        appears("snapshots").await;
+        faults.cut(RESTORED, WITNESS);
+    };
+    start_restored(&cluster, &write, events).await;
 }
