@@ -21,7 +21,7 @@ use super::informer::Informer;
 use super::scheduling::Scheduling;
 use super::{Options, claim_repair, plan_execution};
 
-/// The most events in one batch. The controllers and the scheduler run between batches.
+/// The most events in one batch.
 const EVENTS_MAX: usize = 1024;
 /// How often orphaned claims are released: the interval of kube-apiserver's repair loops for
 /// Service addresses and ports.
@@ -84,6 +84,7 @@ pub(super) async fn run(
         spawn_plans(options, &executor, runner, &completions);
 
         let sleep = time_until_work(&executor, runner, &scheduling);
+        let mut fetched = None;
         tokio::select! {
             // Completions come before events: under a constant stream of events, plans would stay
             // in flight for ever.
@@ -122,16 +123,26 @@ pub(super) async fn run(
                     next = inbox.try_recv().ok();
                 }
             }
-            batch = cursor.next(EVENTS_MAX) => {
-                let Ok(batch) = batch else { return "the watch ended" };
-                for event in &batch.events {
-                    runner.on_event(event);
-                    scheduling.on_event(event);
-                    bootstrap_controller.on_change(&event.entry.key);
-                }
-                runner.advance(batch.progress, options.store.snapshot());
-            }
+            batch = cursor.next(EVENTS_MAX) => fetched = Some(batch),
             () = runtime.sleep(sleep) => {}
+        }
+
+        // The view catches up before the next plans. Otherwise: it falls behind the watch cache,
+        // its plans fail, and each of their completions cancels its read from disk. Meanwhile it
+        // keeps a second generation of the store in memory.
+        let latest = options.store.snapshot().revision();
+        while fetched.is_some() || runner.view().revision() < latest {
+            let batch = match fetched.take() {
+                Some(batch) => batch,
+                None => cursor.next(EVENTS_MAX).await,
+            };
+            let Ok(batch) = batch else { return "the watch ended" };
+            for event in &batch.events {
+                runner.on_event(event);
+                scheduling.on_event(event);
+                bootstrap_controller.on_change(&event.entry.key);
+            }
+            runner.advance(batch.progress, options.store.snapshot());
         }
 
         if is_idle {
