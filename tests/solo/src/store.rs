@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use raft_state::history::{History, KeyPage, StoredChange, StoredVersion, read_changes, walk_back};
@@ -27,6 +27,8 @@ struct Versions {
     history: Mutex<HistoryImage>,
     /// See [`Solo::versions_read`].
     read: AtomicUsize,
+    /// See [`Solo::delay_disk_reads`].
+    delay: OnceLock<fn() -> BoxFuture<'static, ()>>,
 }
 
 impl Versions {
@@ -74,7 +76,12 @@ impl History for Versions {
             }
         }
         self.read.fetch_add(page.changes().len(), Ordering::Relaxed);
-        Box::pin(std::future::ready(Ok(page)))
+        Box::pin(async move {
+            if let Some(delay) = self.delay.get() {
+                delay().await;
+            }
+            Ok(page)
+        })
     }
 
     fn changes(
@@ -129,6 +136,11 @@ impl Solo {
     /// Drops old events from memory, as a member does periodically.
     pub fn drop_old(&self) {
         self.watch_cache.drop_old();
+    }
+
+    /// Makes a watch wait for this before each page that it reads from disk.
+    pub fn delay_disk_reads(&self, delay: fn() -> BoxFuture<'static, ()>) {
+        self.versions.delay.get_or_init(|| delay);
     }
 
     /// The number of stored versions that watches and old reads have decoded so far.

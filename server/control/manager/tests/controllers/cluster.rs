@@ -171,21 +171,39 @@ impl Cluster {
         self.runtime.block_on(async { tokio::time::sleep(Duration::from_secs(seconds)).await });
     }
 
+    async fn send(&self, path: &str, verb: Verb) -> Result<u64, String> {
+        let caller = Caller {
+            identity: Identity::new("admin", vec!["system:masters".to_owned()]),
+            manager: "test".to_owned(),
+            epoch: None,
+            deadline: VirtualTime.now() + Duration::from_secs(3600),
+            trusted: false,
+        };
+        self.options.api.call(&caller, &address(path), verb).await.map_err(|status| status.message)
+    }
+
+    /// Sends requests whose events the manager gets only from a disk that takes two seconds.
+    pub(crate) fn send_behind_slow_disk(&self, requests: Vec<(&str, Verb)>) {
+        self.store.delay_disk_reads(|| VirtualTime.sleep(Duration::from_secs(2)));
+        self.runtime.block_on(tokio::task::unconstrained(async {
+            for (path, verb) in requests {
+                self.send(path, verb).await.unwrap();
+            }
+            // The watch cache keeps the latest events, and any event until the second call.
+            for number in 0..300 {
+                let patch = json!({"metadata": {"labels": {"n": number.to_string()}}});
+                let verb = Verb::Merge { subresource: "", patch, at: None };
+                self.send("namespaces/test", verb).await.unwrap();
+            }
+        }));
+        self.store.drop_old();
+        self.store.drop_old();
+    }
+
     /// Sends a request, and runs the controllers until they write no more.
     fn try_call(&self, path: &str, verb: Verb) -> Result<(), String> {
         self.runtime.block_on(async {
-            let caller = Caller {
-                identity: Identity::new("admin", vec!["system:masters".to_owned()]),
-                manager: "test".to_owned(),
-                epoch: None,
-                deadline: VirtualTime.now() + Duration::from_secs(3600),
-                trusted: false,
-            };
-            self.options
-                .api
-                .call(&caller, &address(path), verb)
-                .await
-                .map_err(|status| status.message)?;
+            self.send(path, verb).await?;
             for _ in 0..20 {
                 let before = self.options.store.snapshot().revision();
                 tokio::time::sleep(Duration::from_millis(100)).await;

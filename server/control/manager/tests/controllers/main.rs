@@ -9,6 +9,7 @@ mod custom_kinds;
 mod devices;
 mod endpoints;
 mod failover;
+mod lagging_view;
 mod loops;
 mod network;
 mod nodes;
