@@ -9,7 +9,9 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use planted_bugs::planted;
-use raft_membership::{Decision, Disk, Log, MemberStage, MembershipCheck, Reply, Wait};
+use raft_membership::{
+    Ballot, Decision, Disk, Log, MemberStage, MembershipCheck, Position, Reply, Wait,
+};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tonic::{Code, Status};
 
@@ -43,6 +45,8 @@ pub(crate) struct Inquiry {
     config: Arc<NodeConfig>,
     pub(super) check: MembershipCheck<String>,
     pub(crate) gate: Arc<Gate>,
+    /// The vote and the end of the log before this start repaired the state.
+    pub(super) unrepaired: Option<(Ballot, Position)>,
     questions: FuturesUnordered<BoxFuture<'static, Answer>>,
     asked: BTreeMap<String, AskedPeer>,
     /// How long the timer of this stage has run, and when its next step ends.
@@ -70,6 +74,7 @@ impl Inquiry {
             config,
             check,
             gate,
+            unrepaired: None,
             questions: FuturesUnordered::new(),
             asked: BTreeMap::new(),
             waited: Duration::ZERO,
@@ -78,6 +83,17 @@ impl Inquiry {
             reminder: Reminder::new(),
             begun: Instant::now(),
         }
+    }
+
+    /// The log that the rules judge: until the member is active, without what a repair has added.
+    ///
+    /// Otherwise: A's disk is copied. A and B commit a write, and C gets all entries before it. The
+    /// copy is put back, and repaired from C. A then lacks nothing that C remembers, and elects C.
+    pub(super) fn judged(&self, mut log: Log<String>) -> Log<String> {
+        if let (MemberStage::Checking, Some(found)) = (self.check.stage(), self.unrepaired) {
+            (log.vote, log.last) = found;
+        }
+        log
     }
 
     /// Asks the membership check for its decision, and logs the rule that applied.
@@ -112,14 +128,19 @@ impl Inquiry {
         let before = self.check.stage().clone();
         self.check.advance(decision);
         if *self.check.stage() != before {
-            self.waited = Duration::ZERO;
-            self.step_end = None;
+            self.restart_timer();
             self.reminder = Reminder::new();
         }
         if !matches!(decision, Decision::Wait(_) | Decision::Stay) {
             self.drop_questions();
         }
         self.gate.publish(&self.check);
+    }
+
+    /// A timer that has run out stays so.
+    pub(super) fn restart_timer(&mut self) {
+        self.waited = Duration::ZERO;
+        self.step_end = None;
     }
 
     pub(super) fn drop_questions(&mut self) {
@@ -175,7 +196,6 @@ impl Inquiry {
 
     /// Asks the awaited witnesses until it is cancelled. The timer stands still meanwhile.
     pub(super) async fn listen_untimed(&mut self, peers: &Arc<Peers>, log: &Log<String>) -> ! {
-        self.step_end = None;
         loop {
             for address in self.check.awaited_witnesses(log) {
                 self.ask(peers, log, address, Some(BUSY_ASK_EVERY));

@@ -1,11 +1,11 @@
 //! The membership check of a member that regains its state at a start. Its disk may also have gone
-//! back in time, and a witness may be gone when the repair ends. So the check begins before the
-//! repair, and decides after it.
+//! back in time. A witness may be gone when the repair ends, and another member's state hides what
+//! the disk lacked. So the check begins before the repair, and judges the disk as it was found.
 
 use std::sync::Arc;
 
-use raft_membership::{Birth, Decision, Disk, Log, MemberId};
-use tokio::sync::Notify;
+use raft_membership::{Birth, Decision, Disk, Log, Loss, MemberId};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 
 use crate::config::NodeConfig;
@@ -15,11 +15,9 @@ use crate::membership_check::inquiry::Inquiry;
 use crate::peer::connections::Peers;
 use crate::repair::stateless::Stateless;
 
-/// A check that only collects replies.
+/// The part of the check that runs beside the repair.
 pub(crate) struct EarlyCheck {
     inquiry: Inquiry,
-    /// It has only the masters. The repair may move the end of the log, and a peer that is told too
-    /// early an end reports a restored disk.
     log: Log<String>,
 }
 
@@ -30,7 +28,7 @@ impl EarlyCheck {
         peers: &Peers,
         gate: Arc<Gate>,
     ) -> Self {
-        let Stateless { identity, membership, last, .. } = stateless;
+        let Stateless { identity, membership, vote, last, .. } = stateless;
         let disk = Disk {
             id: MemberId::new(identity.member),
             birth: Birth::new(identity.birth),
@@ -40,7 +38,7 @@ impl EarlyCheck {
             damage: None,
         };
         let masters = facts::masters(membership.membership(), identity.member, &peers.addresses);
-        let log = Log { masters, ..Log::default() };
+        let log = Log { vote: *vote, last: *last, masters, ..Log::default() };
 
         let mut inquiry = Inquiry::new(config.clone(), disk, gate);
         if let resume @ Decision::Resume(_) = inquiry.decide(&log) {
@@ -50,8 +48,19 @@ impl EarlyCheck {
     }
 
     /// Asks the witnesses until it is cancelled. A transfer can fill the link and silence them, so
-    /// they are waited for before `may_fetch` is notified, and later silence does not count.
-    pub(crate) async fn listen(&mut self, peers: &Arc<Peers>, may_fetch: &Notify) -> ! {
+    /// a fetch waits for `objection`, and later silence does not count.
+    pub(crate) async fn listen(
+        &mut self,
+        peers: &Arc<Peers>,
+        objection: oneshot::Sender<Option<Loss>>,
+    ) -> ! {
+        // A repair that needs no fetch does not wait for it.
+        drop(objection.send(self.first_objection(peers).await));
+        self.inquiry.listen_untimed(peers, &self.log).await
+    }
+
+    /// Returns when every witness was tried, or the wait for them has passed.
+    async fn first_objection(&mut self, peers: &Arc<Peers>) -> Option<Loss> {
         let Self { inquiry, log } = self;
         // A member that reaches nobody may still get a state by a push.
         let isolated_at = Instant::now() + peers.timeouts.witness_wait();
@@ -62,14 +71,20 @@ impl EarlyCheck {
                 () = inquiry.listen(peers, log) => {}
                 () = sleep_until(isolated_at), if !has_contact => break,
             }
+            if let Decision::Fence(loss) = inquiry.decide(log) {
+                return Some(loss);
+            }
         }
-        may_fetch.notify_one();
-        inquiry.listen_untimed(peers, log).await
+        None
     }
 
-    /// The inquiry with its replies and its timer, to go on over other connections.
-    pub(crate) fn into_inquiry(mut self) -> Inquiry {
-        self.inquiry.drop_questions();
-        self.inquiry
+    /// The inquiry with its replies, to go on over other connections.
+    pub(crate) fn into_inquiry(self) -> Inquiry {
+        let Self { mut inquiry, log } = self;
+        inquiry.unrepaired = Some((log.vote, log.last));
+        inquiry.drop_questions();
+        // New connections to a distant witness need the whole wait.
+        inquiry.restart_timer();
+        inquiry
     }
 }

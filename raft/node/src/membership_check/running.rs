@@ -24,9 +24,11 @@ pub(crate) async fn run(
 ) {
     let mut status = context.status.clone();
     while let Some(log) = read_log(&context).await {
+        let stored_vote = log.vote;
+        let log = inquiry.judged(log);
         let decision = inquiry.decide(&log);
         if let Decision::Activate(vote) = decision
-            && vote > log.vote
+            && vote > stored_vote
             && raise_vote(&context, vote).await.is_none()
         {
             return;

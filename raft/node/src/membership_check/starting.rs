@@ -141,7 +141,7 @@ pub(crate) async fn identify(
     connect: impl Fn(u64, StoredMembership) -> Arc<Peers>,
 ) -> Result<Identified, OpenError> {
     let peers = connect(inquiry.check.id().map_or(0, MemberId::get), directory.membership());
-    let log = directory.log(&peers);
+    let log = inquiry.judged(directory.log(&peers));
     let begun = Instant::now();
     let mut births = None;
     let mut has_announced = false;

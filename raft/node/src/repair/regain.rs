@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use raft_log::StateStore;
-use tokio::sync::Notify;
+use raft_membership::Loss;
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
 use crate::config::NodeConfig;
@@ -35,14 +36,14 @@ const SALVAGE_EVERY: Duration = Duration::from_secs(10);
 const REMIND_EVERY: Duration = Duration::from_secs(60);
 
 /// Ends with a data directory that opens, or with the reason to fence it. No member is asked for
-/// its state before `may_fetch` is notified.
+/// its state before the witnesses have had their `objection`.
 pub(crate) async fn regain(
     config: &Arc<NodeConfig>,
     shared: &SharedParts,
     stateless: Stateless,
     peers: &Peers,
     inbox: PushInbox,
-    may_fetch: &Notify,
+    objection: oneshot::Receiver<Option<Loss>>,
 ) -> Result<(), OpenError> {
     tracing::error!("this member's disk is damaged: {}", stateless.why);
     increment(&shared.metrics.state_damage_found);
@@ -54,7 +55,7 @@ pub(crate) async fn regain(
         .learn(stateless.membership.nodes().map(|(id, address)| (*id, &*address.name)));
 
     let regain = Regain { config, shared, stateless, workspace: Workspace::of(config) };
-    let source = regain.run(peers, inbox, may_fetch).await;
+    let source = regain.run(peers, inbox, objection).await;
     regain.workspace.clear().await?;
     let source = source?;
     tracing::warn!("the state is repaired, from {source}");
@@ -76,7 +77,7 @@ impl Regain<'_> {
         &self,
         peers: &Peers,
         mut inbox: PushInbox,
-        may_fetch: &Notify,
+        objection: oneshot::Receiver<Option<Loss>>,
     ) -> Result<&'static str, OpenError> {
         let Stateless { why, membership, entries_min, .. } = &self.stateless;
         if *entries_min == 0 {
@@ -92,7 +93,10 @@ impl Regain<'_> {
             }
         }
 
-        may_fetch.notified().await;
+        if let Ok(Some(loss)) = objection.await {
+            return Err(OpenError::Fenced(loss.to_string()));
+        }
+
         let mut wanted =
             Wanted { entries_min: *entries_min, accepts_loss: true, accepts_unchecked: true };
         let mut salvage_at = has_real_files.then(Instant::now);

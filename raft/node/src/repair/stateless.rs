@@ -6,12 +6,12 @@ use std::path::PathBuf;
 
 use planted_bugs::planted;
 use raft_log::{DataDirectory, Identity, Standing};
-use raft_membership::Position;
+use raft_membership::{Ballot, Position};
 use raft_state::ClusterMetadata;
 
 use crate::config::NodeConfig;
 use crate::members::recover::latest_membership;
-use crate::raft::types::{LogId, StoredMembership, Vote, position};
+use crate::raft::types::{LogId, StoredMembership, Vote, ballot, position};
 use crate::storage::log::disk::LogDisk;
 use crate::storage::state::applied::decode_applied;
 
@@ -28,6 +28,7 @@ pub(crate) struct Stateless {
     pub(crate) membership: StoredMembership,
     /// The retired ids and the revocations.
     pub(crate) metadata: ClusterMetadata,
+    pub(crate) vote: Ballot,
     /// The end of its log, or of its lost state if that was ahead.
     pub(crate) last: Position,
     /// A new state must have applied this many entries: the log lacks them.
@@ -76,6 +77,7 @@ impl Stateless {
             identity,
             membership,
             metadata: standing.metadata(),
+            vote: log.vote().map(|vote| ballot(vote.leader_id)).unwrap_or_default(),
             last: end,
             entries_min,
             log,

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use raft_log::Identity;
 use tokio::net::TcpListener;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::config::NodeConfig;
 use crate::election::timeouts::Timeouts;
@@ -253,12 +253,12 @@ impl Connector<'_> {
         let Self { config, shared, .. } = self;
         let peers = self.connect(stateless.identity.member, stateless.membership.clone());
         let mut check = EarlyCheck::begin(config, &stateless, &peers, gate.clone());
-        let may_fetch = Notify::new();
+        let (objects, objection) = oneshot::channel();
         // `regain` is polled first: it loads the revocations.
         let regained = tokio::select! {
             biased;
-            regained = regain(config, shared, stateless, &peers, inbox, &may_fetch) => regained,
-            never = check.listen(&peers, &may_fetch) => never,
+            regained = regain(config, shared, stateless, &peers, inbox, objection) => regained,
+            never = check.listen(&peers, objects) => never,
         };
         let inquiry = check.into_inquiry();
         peers.close();

@@ -361,50 +361,61 @@ const STALE: u64 = 1;
 const RESTORED: u64 = 2;
 const WITNESS: u64 = 3;
 
-/// Only the witness runs. The restored member is damaged too, and its repair from the stale one
-/// takes two seconds. Returns a write that only the witness has.
-async fn restored_and_damaged() -> (Cluster, String) {
+/// Puts back a copy of a member from before some events, which leave it stopped, and damages it.
+/// Its repair needs another member's state, and takes two seconds to store that state's later term.
+async fn restored_and_damaged(events: impl AsyncFnOnce(&mut Cluster)) -> Cluster {
     let mut filled = Filled::start(3, Log::Purged, false).await;
-    let cluster = &mut filled.cluster;
-    cluster.stop(RESTORED).await;
-    let data = cluster.config(RESTORED).data_dir;
+    filled.cluster.stop(RESTORED).await;
+    let data = filled.cluster.config(RESTORED).data_dir;
     let copy = data.with_extension("copy");
     copy_directory(&data, &copy);
-    cluster.start_one(RESTORED).await;
-    // A state of a later term makes the repair store a vote.
-    for leader in [STALE, WITNESS] {
-        cluster.create_one(leader).await;
-        cluster.node(leader).transfer(leader, Instant::now() + TIMEOUT).await.expect("a new term");
-    }
-    cluster.create_one(STALE).await;
-    cluster.stop(STALE).await;
-    let write = cluster.create_one(WITNESS).await;
-    cluster.stop(RESTORED).await;
+    filled.cluster.start_one(RESTORED).await;
+    events(&mut filled.cluster).await;
 
     copy_directory(&copy, &data);
     fs::remove_dir_all(data.join("snapshots")).expect("its snapshots");
     filled.flip(RESTORED, "a");
-    filled.cluster.faults.cut(STALE, WITNESS);
     filled.cluster.faults.slow_disk(RESTORED, Duration::from_secs(2));
-    (filled.cluster, write)
+    filled.cluster
 }
 
-/// Starts the restored member beside some events. It must be fenced, unless it has got the write.
-async fn start_restored(cluster: &Cluster, write: &str, events: impl Future<Output = ()>) {
+/// All members store an entry of a new term, which this one leads.
+async fn lead_new_term(cluster: &Cluster, leader: u64) {
+    for id in [STALE, leader] {
+        cluster.create_one(id).await;
+        cluster.node(id).transfer(id, Instant::now() + TIMEOUT).await.expect("a transfer");
+    }
+    cluster.create_one(STALE).await;
+}
+
+/// The stale member restarts, and lacks a write that the other two have acknowledged.
+async fn write_with_witness(cluster: &mut Cluster) {
+    lead_new_term(cluster, WITNESS).await;
+    cluster.stop(STALE).await;
+    cluster.create_one(WITNESS).await;
+    cluster.stop(RESTORED).await;
+    cluster.faults.cut(STALE, WITNESS);
+    cluster.start_one(STALE).await;
+}
+
+/// Starts the restored member beside some events, and returns why it is fenced.
+async fn fence_of_restored(cluster: &Cluster, events: impl Future<Output = ()>) -> String {
     let config = cluster.config(RESTORED);
     let marker = config.data_dir.join("fenced");
-    let fenced = async {
+    let reason = || fs::read_to_string(&marker).ok().filter(|reason| !reason.is_empty());
+    let start = async {
+        let node = cluster.try_start(config).await.expect("a start");
+        node.kill().await;
+        panic!("it has started as member {}", node.id());
+    };
+    let events = async {
         events.await;
-        wait_for("the fence", || marker.exists().then_some(())).await;
+        std::future::pending().await
     };
     tokio::select! {
-        () = fenced => {}
-        node = cluster.try_start(config) => {
-            let node = node.expect("a start");
-            let has_write = node.snapshot().get(&key(write)).is_some();
-            node.kill().await;
-            assert!(has_write, "it has started without an acknowledged write");
-        }
+        reason = wait_for("the fence", reason) => reason,
+        never = start => never,
+        never = events => never,
     }
 }
 
@@ -414,35 +425,55 @@ async fn wait_until_asked_for_state(node: &Node) {
     wait_for("a request for the state", || (built() > before).then_some(())).await;
 }
 
+async fn wait_for_directory(cluster: &Cluster, name: &str) {
+    let path = cluster.config(RESTORED).data_dir.join(name);
+    wait_for(name, || path.exists().then_some(())).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_witness_that_is_cut_off_during_a_repair_has_been_heard() {
-    let (mut cluster, write) = restored_and_damaged().await;
-    let stale = cluster.start_one(STALE).await;
+async fn witnesses_are_heard_before_a_state_is_fetched() {
+    let cluster = restored_and_damaged(write_with_witness).await;
     let events = async {
-        wait_until_asked_for_state(&stale).await;
+        wait_until_asked_for_state(cluster.node(STALE)).await;
         cluster.faults.cut(RESTORED, WITNESS);
     };
-    start_restored(&cluster, &write, events).await;
+    assert!(fence_of_restored(&cluster, events).await.contains("it had stored entry"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_witness_that_is_reachable_only_during_a_repair_is_heard() {
-    let (mut cluster, write) = restored_and_damaged().await;
-    let stale = cluster.start_one(STALE).await;
-    let Cluster { faults, .. } = &cluster;
+    let cluster = restored_and_damaged(write_with_witness).await;
+    let faults = &cluster.faults;
     faults.cut(RESTORED, STALE);
     faults.cut(RESTORED, WITNESS);
-    let data = cluster.config(RESTORED).data_dir;
-    let appears = async |name| wait_for(name, || data.join(name).exists().then_some(())).await;
     let events = async {
         // A salvage, which follows a search without an answer.
-        appears("repair").await;
+        wait_for_directory(&cluster, "repair").await;
         faults.mend(RESTORED, STALE);
-        wait_until_asked_for_state(&stale).await;
+        wait_until_asked_for_state(cluster.node(STALE)).await;
         faults.mend(RESTORED, WITNESS);
         // The vote is stored, and the new state is about to be verified.
-        appears("snapshots").await;
+        wait_for_directory(&cluster, "snapshots").await;
         faults.cut(RESTORED, WITNESS);
     };
-    start_restored(&cluster, &write, events).await;
+    assert!(fence_of_restored(&cluster, events).await.contains("it had stored entry"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_fetched_state_does_not_hide_a_forgotten_campaign() {
+    let cluster = restored_and_damaged(async |cluster| {
+        lead_new_term(cluster, RESTORED).await;
+        cluster.stop(STALE).await;
+        cluster.create_one(RESTORED).await;
+        cluster.kill(WITNESS).await;
+        cluster.kill(RESTORED).await;
+        cluster.start_one(STALE).await;
+    })
+    .await;
+    cluster.faults.cut(RESTORED, STALE);
+    let events = async {
+        wait_for_directory(&cluster, "repair").await;
+        cluster.faults.mend(RESTORED, STALE);
+    };
+    assert!(fence_of_restored(&cluster, events).await.contains("no record of its campaign"));
 }
